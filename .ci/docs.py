@@ -6,8 +6,6 @@ if the finished HTML has a broken link or anchor, or loads a file from another h
 fails if a search in `SEARCHES` finds the wrong page first, which only Node.js can check.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

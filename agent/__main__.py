@@ -1,7 +1,5 @@
 """``python -m agent``: the same as the command ``gossip``."""
 
-from __future__ import annotations
-
 import sys
 
 from agent.cli import main

@@ -5,20 +5,16 @@ either. As in Go, invalid UTF-8 and lone surrogates become the replacement chara
 returned string can be stored and displayed.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
 from binascii import a2b_base64
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.durations import is_duration, parse_duration
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["Body", "DecodeError"]
 

@@ -4,8 +4,6 @@ A duration is a sequence of decimal numbers, each with a unit: ``300ms``, ``1h30
 bare number other than ``0`` is ambiguous and is rejected.
 """
 
-from __future__ import annotations
-
 __all__ = ["format_duration", "is_duration", "parse_duration"]
 
 _UNIT_NS = {

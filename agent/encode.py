@@ -7,8 +7,6 @@ JSON that is written with ``ensure_ascii=False`` still has them, so it becomes b
 catalog and the tags file are the exceptions: they reject such text, because they must not alter it.
 """
 
-from __future__ import annotations
-
 import re
 
 __all__ = ["to_utf8", "to_utf8_with_question_marks"]

@@ -1,15 +1,10 @@
 """Keeps the generated part of a page of the manual up to date. Only generators import this."""
 
-from __future__ import annotations
-
 import re
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+lazy from collections.abc import Callable, Iterable, Sequence
 
 __all__ = ["Generated", "escaped", "table"]
 

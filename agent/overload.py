@@ -1,7 +1,5 @@
 """Backpressure: the error for an overloaded agent, and the bound on a subscription's queue."""
 
-from __future__ import annotations
-
 from gossip.errors import GossipError
 
 __all__ = ["BACKLOG", "OverloadError"]

@@ -4,8 +4,6 @@ Without them, a wrong type would fail far from the call: in a later turn of the 
 another member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from operator import index
 from reprlib import repr  # noqa: A004 - cut where it is long: a megabyte helps nobody

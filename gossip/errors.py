@@ -1,11 +1,6 @@
 """The exceptions that this package raises."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = [
     "AnswerLostError",

@@ -1,17 +1,11 @@
 """Members and events, as the application sees them."""
 
-from __future__ import annotations
-
-from collections.abc import Mapping  # noqa: TC003 - `typing.get_type_hints` needs it
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping, Sequence
 
-from gossip.swim.evidence import Change  # noqa: TC001 - `typing.get_type_hints` needs it
 from gossip.wire.serf import UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+lazy from gossip.swim.evidence import Change
 
 __all__ = [
     "Admit",
@@ -74,7 +68,7 @@ class MemberJoined:
     """A new, failed or departed member became alive."""
 
     member: Member
-    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+    change: "Change | None" = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -82,7 +76,7 @@ class MemberLeft:
     """A member left of its own accord, or was forced to."""
 
     member: Member
-    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+    change: "Change | None" = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -90,7 +84,7 @@ class MemberFailed:
     """A member stopped answering. `gossip.explain` says why."""
 
     member: Member
-    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+    change: "Change | None" = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -101,7 +95,7 @@ class OldFailure:
     """
 
     member: Member
-    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+    change: "Change | None" = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -109,7 +103,7 @@ class MemberSuspected:
     """A member is suspected. Only subscriptions that name this class in `kinds` receive it."""
 
     member: Member
-    change: Change
+    change: "Change"
 
 
 @dataclass(slots=True, frozen=True)

@@ -4,8 +4,6 @@ There is no default of loopback. A founder cannot know that other machines are w
 on loopback it would look like a healthy cluster of one.
 """
 
-from __future__ import annotations
-
 from gossip.errors import ConfigError
 
 __all__ = ["DANGER", "EVERYWHERE", "default_bind"]

@@ -1,14 +1,14 @@
 """`Cluster.internals`: the parts of a member that the agent needs, and that are not stable."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from enum import Enum, IntEnum, auto
 from functools import cached_property
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections import Counter
+lazy from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from gossip.datadir.directory import Directory
 from gossip.events import Member, MemberStatus, UserEvent
@@ -18,23 +18,18 @@ from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_worker
 from gossip.system.waiters import Changes
 from gossip.wire.serf import LeaveIntent
+lazy from gossip.calls.reports import Reports
+lazy from gossip.datadir.directory import Files
+lazy from gossip.delivery.last_events import LastEvents
 lazy from gossip.joining.former_workers import FormerWorkers
+lazy from gossip.serf.status.failure_table import Entry
+lazy from gossip.serf.status.failures import SharedFailures
+lazy from gossip.swim.members import NodeInfo
+lazy from gossip.system.machine import Machine
+lazy from gossip.view.insight import PoolInsight
 lazy from gossip.view.member_index import MemberIndex
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-
-    from gossip.calls.reports import Reports
-    from gossip.datadir.directory import Files
-    from gossip.delivery.last_events import LastEvents
-    from gossip.serf.status.failure_table import Entry
-    from gossip.serf.status.failures import SharedFailures
-    from gossip.swim.members import NodeInfo
-    from gossip.system.machine import Machine
-    from gossip.view.insight import PoolInsight
-    from gossip.view.timeline import Timeline
-    from gossip.wire.address import Address
+lazy from gossip.view.timeline import Timeline
+lazy from gossip.wire.address import Address
 
 __all__ = ["Fate", "Internals"]
 

@@ -4,8 +4,6 @@ Compiling is not linear: ``\pL{50}`` takes 35 ms. The patterns of one request th
 `Budget`. Their cost is estimated from the text, so a refusal is quick and the same on every member.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Protocol
 

@@ -10,8 +10,6 @@ in any thread, in a script without a guard for ``__main__``, and beside a projec
 ``simulations``. docs/reference/sweeps.md has the keys and the columns.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,22 +3,17 @@
 The text depends on the arguments alone. Names are network text: escape the result for its destination.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import Enum
 from shlex import quote
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from gossip.events import MemberFailed, OldFailure
 from gossip.swim.detection.false_accusers import WINDOW
 from gossip.swim.evidence import Change, State, Tcp, Way
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = [
     "IF_FAMILIES_DIFFER",

@@ -1,19 +1,13 @@
 """A cluster's measurements, for metrics. Sizes are bytes, and durations are seconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+lazy from collections import Counter
 
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path
 from gossip.swim.meter import Sample
-
-if TYPE_CHECKING:
-    from collections import Counter
-
-    from gossip.serf.node import Node
-    from gossip.swim.meter import Meter
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.meter import Meter
 
 __all__ = ["COUNTERS", "SAMPLES", "Sample", "Telemetry", "collect"]
 

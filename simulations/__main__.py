@@ -1,15 +1,10 @@
 """``python -m simulations`` and ``gossip simulate``: local demo clusters and experiments."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys
 from importlib import import_module
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 PROGRAM = "python -m simulations"
 """The name in the source of help texts. `command_line` replaces it by the one that was typed."""

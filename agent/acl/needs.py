@@ -4,10 +4,8 @@ A write also needs permission for the entries it replaces. Otherwise a token cou
 service by reusing its ID.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
@@ -24,9 +22,6 @@ from agent.model.entries import (
 )
 from agent.store.catalog import Catalog, Instance
 from agent.store.writes import KeyOperation, Operation
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 __all__ = ["may_read", "to_deregister", "to_register", "to_run", "to_write"]
 

@@ -4,21 +4,15 @@ A secret's file may have blank lines, Windows line ends and UTF-16. Other agents
 name only from a rollout's record.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing, asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 from agent.acl.rights import AclError, Rights
 from agent.config.rule_language import parse_rules
 from agent.model.entries import DENIED, NOT_FOUND
 from agent.secrets.credentials import digest
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-
-    from agent.config.http_tokens import HttpToken
+lazy from agent.config.http_tokens import HttpToken
 
 __all__ = ["Lease", "OwnToken", "OwnTokens"]
 

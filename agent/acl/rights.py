@@ -1,7 +1,5 @@
 """The rights of a token. The longest matching prefix decides, or else the default policy."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from agent.config.rule_language import Policy, Rules, comparable

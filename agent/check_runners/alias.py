@@ -7,20 +7,15 @@ An alias that one of ``http_tokens`` registered must not read for it, so it quot
 of its own service. It still mirrors any status, or it would take a working service out of DNS.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import quote
+lazy from collections.abc import Awaitable, Callable, Iterable
 
 from agent.check_runners.periodic import Result
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
-
-    from agent.forward.messages import Answer
-    from agent.model.definitions import CheckDefinition
+lazy from agent.forward.messages import Answer
+lazy from agent.model.definitions import CheckDefinition
 
 __all__ = ["ALIAS", "Aliased", "ask_catalog", "judge"]
 

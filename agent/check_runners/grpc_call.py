@@ -4,21 +4,16 @@ The agent opens the connection and reads from it. gRPC checks therefore share th
 settings and the error messages of other checks, and the size of an answer is bounded.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from grpclib.client import Channel
 from grpclib.exceptions import GRPCError, StreamTerminatedError
 from grpclib.health.v1.health_grpc import HealthStub
 from grpclib.health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
+lazy from grpclib.protocol import H2Protocol
 
 from agent.check_runners.grpc_check import RpcError
 from gossip.system.sockets import write_if_open
-
-if TYPE_CHECKING:
-    from grpclib.protocol import H2Protocol
 
 __all__ = ["call"]
 

@@ -6,13 +6,11 @@ optional ``grpc`` extra and is imported when the first check runs.
 Proxies in the environment are not used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import importlib.util
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.check_runners.periodic import Result
 from agent.logs.lines import Value
@@ -21,12 +19,8 @@ from agent.net.dial import ClientTls, DialError, lookup_remark
 from agent.process.captured import cut
 from gossip.errors import GossipError
 from gossip.system.extras import install_hint
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.model.definitions import CheckDefinition
-    from agent.net.dial import Dialer
+lazy from agent.model.definitions import CheckDefinition
+lazy from agent.net.dial import Dialer
 
 __all__ = ["GrpcClient", "RpcError", "needs_extra"]
 

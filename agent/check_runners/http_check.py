@@ -6,11 +6,8 @@ so each run tests that the server accepts new ones. Every request of a run, on w
 the check's registrant: any address or redirect may lead back to this agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
 from urllib.parse import urljoin, urlsplit
 
 from agent.check_runners.periodic import Result
@@ -21,12 +18,10 @@ from agent.net.dial import ClientTls, DialError, lookup_remark
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.secrets.in_urls import hide, shown_url, url_secrets
-
-if TYPE_CHECKING:
-    from agent.model.definitions import CheckDefinition
-    from agent.model.registrant import Registrant
-    from agent.net.dial import Dialer
-    from agent.net.http_client import Response
+lazy from agent.model.definitions import CheckDefinition
+lazy from agent.model.registrant import Registrant
+lazy from agent.net.dial import Dialer
+lazy from agent.net.http_client import Response
 
 __all__ = ["ask"]
 

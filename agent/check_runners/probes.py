@@ -1,8 +1,7 @@
 """Runs a check that needs a program or a connection. Agents without checks never load this."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Awaitable
 
 from agent.check_runners.grpc_check import GrpcClient, needs_extra
 from agent.check_runners.http_check import ask
@@ -10,14 +9,9 @@ from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
 from agent.net.dial import ClientTls, Dialer
 from agent.process.programs import Leftovers
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable
-
-    from agent.check_runners.periodic import Result
-    from agent.model.definitions import CheckDefinition
-    from agent.net.names import Names
+lazy from agent.check_runners.periodic import Result
+lazy from agent.model.definitions import CheckDefinition
+lazy from agent.net.names import Names
 
 __all__ = ["Probes"]
 

@@ -1,13 +1,12 @@
 """Starts the runner for each check and limits how many run at once."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy from collections.abc import Awaitable, Callable
 
 from agent.check_runners.alias import ALIAS, ask_catalog
 from agent.check_runners.periodic import Periodic, Result
@@ -17,14 +16,10 @@ from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
 from agent.net.names import Names
 from gossip.system.tasks import Tasks
+lazy from agent.check_runners.periodic import Probe
 lazy from agent.check_runners.probes import Probes
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.check_runners.periodic import Probe
-    from agent.forward.messages import Answer
-    from agent.model.definitions import CheckDefinition
+lazy from agent.forward.messages import Answer
+lazy from agent.model.definitions import CheckDefinition
 
 __all__ = ["Runner", "Runners"]
 

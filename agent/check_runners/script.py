@@ -5,19 +5,14 @@ ends, the group is killed. One that has redirected its output stays, but while i
 later executions are killed. One that has left the process group stays, even at a timeout.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Sequence
 
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.process.programs import Leftovers, run_program
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Sequence
 
 __all__ = ["run_script"]
 

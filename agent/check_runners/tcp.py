@@ -1,17 +1,12 @@
 """The TCP check: connects, optionally completes a TLS handshake, and closes."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.net.dial import DialError, lookup_remark
-
-if TYPE_CHECKING:
-    from agent.net.dial import ClientTls, Dialer
+lazy from agent.net.dial import ClientTls, Dialer
 
 __all__ = ["connect"]
 

@@ -1,12 +1,7 @@
 """The timer of a TTL check, whose status a client must report regularly."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["TtlClock"]
 

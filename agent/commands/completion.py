@@ -3,17 +3,12 @@
 A script contains every command and flag, so the shell never runs ``gossip`` to complete a word.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Callable, Iterable
 
 from agent.commands.support.base import FORMAT, Command, command_of
 from agent.flags import UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from agent.commands.support.base import Context
-    from agent.flags import Flag
+lazy from agent.commands.support.base import Context
+lazy from agent.flags import Flag
 
 __all__ = ["COMMAND"]
 

@@ -1,19 +1,15 @@
 """``gossip decode``: decode a captured gossip packet or stream."""
 
-from __future__ import annotations
-
 import math
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.commands.support.keys import POOL_FLAGS, read_keys
 from agent.flags import Flag, UsageError
 from gossip.errors import WireError
 from gossip.wire.describe import describe_packet, describe_stream
-
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

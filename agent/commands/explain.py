@@ -1,10 +1,10 @@
 """``gossip explain``: tell why a member has its status, and what to do next."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import textwrap
+lazy from collections.abc import Iterator
+lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, MissingRouteError, segment
@@ -15,14 +15,8 @@ from agent.commands.support.servers import NOT_IN_WAN, is_client
 from agent.commands.support.troubles import trouble_lines
 from agent.commands.support.unknown_members import unknown_here
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client
 
 __all__ = ["COMMAND"]
 

@@ -1,6 +1,7 @@
 """``gossip health``: show a datacenter's checks, or the health of a service's instances."""
 
-from __future__ import annotations
+lazy from collections.abc import Iterator
+lazy from typing import Any
 
 from agent.commands.support.base import Command, CommandError, columns
 from agent.commands.support.client import segment
@@ -14,14 +15,8 @@ from agent.commands.support.reading import (
 )
 from agent.commands.support.requests import heading, unknown
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client
 
 __all__ = ["COMMAND"]
 

@@ -1,11 +1,8 @@
 """``gossip invite``: print what another machine needs to join this agent's pool."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.commands.setup.invitation import Invitation, is_portable, receiver_entry
@@ -16,11 +13,9 @@ from agent.commands.support.client import ApiError
 from agent.flags import Flag, UsageError
 from gossip.system.paths import may_exist
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
-    from agent.config.schema import AgentConfig
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["COMMAND"]
 

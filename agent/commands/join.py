@@ -1,6 +1,6 @@
 """``gossip join``: make the agent join other members."""
 
-from __future__ import annotations
+lazy from collections.abc import Sequence
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, Context, write_error
 from agent.commands.support.client import ApiError, segment
@@ -9,10 +9,6 @@ from agent.flags import Flag, UsageError
 from agent.join_advice import join_advice
 lazy from gossip.errors import ConfigError
 lazy from gossip.wire.invitation import refuse_invitation
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["COMMAND"]
 

@@ -1,15 +1,10 @@
 """``gossip keygen``: a new gossip key."""
 
-from __future__ import annotations
-
 import base64
 import os
 
 from agent.commands.support.base import FORMAT, Command, no_args
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND", "new_key"]
 

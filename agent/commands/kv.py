@@ -5,9 +5,9 @@ Unlike Consul, it escapes control characters on a terminal, and has ``-raw`` and
 ``//`` or a ``.`` or ``..`` segment. ``import`` reads UTF-8 or UTF-16.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from agent.commands.kv_transfer import export_keys, import_keys
 from agent.commands.support.arguments import read_data, read_text, subcommand
@@ -16,14 +16,8 @@ from agent.commands.support.kv_client import MAX_UINT64, KvClient, decode_base64
 from agent.commands.support.reading import DATACENTER_FLAGS, read_query
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.flags import ParsedFlags
+lazy from agent.commands.support.base import Context
+lazy from agent.flags import ParsedFlags
 
 __all__ = ["COMMAND"]
 

@@ -1,7 +1,5 @@
 """``gossip kv export`` and ``import``, in Consul's JSON format: key, flags and base64 value."""
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import suppress
@@ -12,11 +10,8 @@ from agent.commands.support.kv_client import MAX_UINT64, decode_base64, key_prob
 from agent.commands.support.requests import heading
 from agent.encode import to_utf8
 from agent.flags import UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
-    from agent.commands.support.kv_client import KvClient
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.kv_client import KvClient
 
 __all__ = ["export_keys", "import_keys"]
 

@@ -1,17 +1,12 @@
 """``gossip maint``: control maintenance mode for the node or a service."""
 
-from __future__ import annotations
+lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -1,14 +1,9 @@
 """``gossip monitor``: stream the agent's log."""
 
-from __future__ import annotations
-
 from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
 from agent.commands.support.requests import heading
 from agent.flags import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

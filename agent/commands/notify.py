@@ -1,14 +1,9 @@
 """``gossip notify -test``: send a test message to the agent's receivers."""
 
-from __future__ import annotations
-
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -1,17 +1,12 @@
 """``gossip reachability``: test whether every live member answers."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from agent.commands.query import send_query
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
 from agent.commands.support.requests import heading
 from agent.flags import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

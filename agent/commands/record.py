@@ -4,8 +4,6 @@ A replay that differs marks the first difference. With ``-set``, a difference do
 command. Another release's record is not run: the command lists what it stores, with times in UTC.
 """
 
-from __future__ import annotations
-
 lazy from pathlib import Path
 
 from agent.commands.simulate import run_simulation
@@ -14,13 +12,10 @@ from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError, as_argument
 from gossip.system.paths import exists, is_file
+lazy from agent.commands.support.base import Context
 lazy from gossip.errors import RecordError
 lazy from gossip.recording.record import Record
 lazy from gossip.system.files import write_private
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -1,13 +1,8 @@
 """``gossip reload``: make the agent read its configuration again."""
 
-from __future__ import annotations
-
 from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
 from agent.commands.support.requests import heading
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

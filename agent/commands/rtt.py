@@ -1,20 +1,15 @@
 """``gossip rtt``: the estimated round trip time between two nodes."""
 
-from __future__ import annotations
+lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import heading, own_name
 from agent.commands.support.servers import NOT_IN_WAN, is_client
 from agent.flags import Flag, UsageError
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client, Response
 lazy from gossip.serf.coordinates import Coordinate, distance, is_usable
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client, Response
 
 __all__ = ["COMMAND"]
 

@@ -1,22 +1,16 @@
 """``gossip services``: list, register and deregister the agent's services."""
 
-from __future__ import annotations
-
 import json
+lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, printable
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.reading import host_port, worst_state
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Response
 lazy from agent.config.files import DocumentError, read_document
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Response
 
 __all__ = ["COMMAND"]
 

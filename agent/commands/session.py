@@ -1,6 +1,6 @@
 """``gossip session``: list, show and destroy sessions."""
 
-from __future__ import annotations
+lazy from typing import Any
 
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import Command, CommandError, columns
@@ -9,12 +9,7 @@ from agent.commands.support.reading import DATACENTER_FLAGS, read_query
 from agent.commands.support.requests import heading
 from agent.durations import format_duration
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

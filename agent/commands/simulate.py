@@ -1,13 +1,8 @@
 """``gossip simulate``: the commands of ``python -m simulations``, for an installed package."""
 
-from __future__ import annotations
-
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import FORMAT, Command
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND", "run_simulation"]
 

@@ -1,22 +1,15 @@
 """``gossip tls``: create a CA and certificates for TLS between agents."""
 
-from __future__ import annotations
-
 lazy import datetime as dt
+lazy from collections.abc import Iterator
 lazy from pathlib import Path
 
 from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.flags import Flag, UsageError
 from gossip.system.paths import exists
-lazy from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
+lazy from agent.commands.support.base import Context
+lazy from agent.tls.certificates import Authority, Pair, make_authority, make_certificate, save_new
 lazy from gossip.errors import GossipError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.commands.support.base import Context
-    from agent.tls.certificates import Pair
 
 __all__ = ["COMMAND"]
 

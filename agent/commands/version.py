@@ -1,13 +1,8 @@
 """``gossip version``."""
 
-from __future__ import annotations
-
 from agent.commands.support.base import FORMAT, Command, no_args
 from agent.version import BUILD, PRODUCT, PROTOCOL, PROTOCOL_MAX, PROTOCOL_MIN, VERSION
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -1,7 +1,5 @@
 """``gossip watch``: run a program whenever something changes, or show it once."""
 
-from __future__ import annotations
-
 import json
 import os
 import select
@@ -10,6 +8,7 @@ import subprocess
 import time
 from contextlib import suppress
 from dataclasses import replace
+lazy from collections.abc import Iterator, Sequence
 
 from agent.commands.support.arguments import command_line
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
@@ -24,15 +23,10 @@ from agent.model.watches import EVENT, KV_TYPES, TYPES, PlanError, watch_plan
 from agent.watches.feed_progress import FeedProgress
 from agent.watches.progress import Progress, retry_delay
 from gossip.errors import GossipError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
-    from agent.model.watches import Plan
-    from agent.watches.progress import News
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client
+lazy from agent.model.watches import Plan
+lazy from agent.watches.progress import News
 
 __all__ = ["COMMAND"]
 

@@ -1,14 +1,9 @@
 """Validation of the ACL settings."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["LOCAL_TRUST", "ROOT_IDS", "acl_problems", "acl_warnings"]
 

@@ -5,30 +5,27 @@
 The field's name is the key in files, and its type annotation selects the `Kind`.
 """
 
-from __future__ import annotations
-
+from annotationlib import type_repr
 from dataclasses import MISSING, dataclass, field, fields, is_dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Iterator
 
 from agent.durations import format_duration
 from agent.flags import Flag
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
 
 __all__ = ["Kind", "Setting", "block", "by_heading", "setting", "settings_of"]
 
 
 class Kind(Enum):
-    """The type of a setting. Each value is the field annotation that selects it."""
+    """The type of a setting. Each value is the field annotation that selects it, as text."""
 
     BOOL = "bool"
     INT = "int"
     TEXT = "str"
     DURATION = "float"
     TEXTS = "tuple[str, ...]"
-    MAP = "Mapping[str, str]"
+    MAP = "collections.abc.Mapping[str, str]"
     SERVICES = "tuple[ServiceDefinition, ...]"
     CHECKS = "tuple[CheckDefinition, ...]"
     WATCHES = "tuple[Plan, ...]"
@@ -123,8 +120,13 @@ def settings_of(owner: Any, prefix: str = "", **inherited: Any) -> Iterator[Sett
         if is_dataclass(default):
             yield from settings_of(default, f"{key}.", **declared.metadata)
         else:
-            kind = Kind(str(declared.type).removesuffix(" | None"))
-            yield Setting(key, kind, default, **declared.metadata, **inherited)
+            yield Setting(key, _kind_of(declared.type), default, **declared.metadata, **inherited)
+
+
+def _kind_of(annotation: object) -> Kind:
+    """The annotation is text if it has quotes, which keep its class from being loaded."""
+    text = annotation if isinstance(annotation, str) else type_repr(annotation)
+    return Kind(text.removesuffix(" | None"))
 
 
 def by_heading(settings: Iterable[Setting]) -> dict[str, list[Setting]]:

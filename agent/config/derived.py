@@ -1,12 +1,9 @@
 """The values that follow from an agent's settings: addresses, roles, paths and secrets."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.config.addresses import bind_problem, decode_rpc_addr
 from agent.config.declaration import Kind
@@ -14,10 +11,7 @@ from agent.config.dns import is_domain
 from agent.config.settings import DECLARED, AgentSettings
 from agent.model.secrets import secrets_in
 from gossip.wire.keyring import decode_key
-lazy from agent.model.watches import event_handler_plans
-
-if TYPE_CHECKING:
-    from agent.model.watches import Plan
+lazy from agent.model.watches import Plan, event_handler_plans
 
 __all__ = ["UncheckedConfig"]
 

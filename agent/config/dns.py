@@ -5,18 +5,14 @@ Releases without DNS accepted any value for them. So a bad one is ignored with a
 
 # ruff: noqa: FBT003 - the first argument of `setting` is the default
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.config.declaration import setting
 from agent.durations import parse_duration
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["MAX_UDP", "PLAIN_UDP", "DnsConfig", "is_dns_key", "is_domain", "parse_ttl"]
 

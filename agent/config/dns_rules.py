@@ -1,16 +1,10 @@
 """Warnings about the DNS settings."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.config.addresses import UNIX, bind_problem
 from agent.config.dns import MAX_UDP, PLAIN_UDP, is_domain, parse_ttl
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["dns_warnings"]
 

@@ -1,7 +1,5 @@
 """Where etcd is and how to log in."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 

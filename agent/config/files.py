@@ -1,17 +1,13 @@
 """Find configuration files and parse them as JSON or HCL."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from gossip.system.paths import is_folder, may_exist
 from gossip.system.texts import decode_text
 lazy from agent.config.hcl import HclError, parse_hcl
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["FORMATS", "MAX_FILE", "DocumentError", "config_files", "read_document"]
 

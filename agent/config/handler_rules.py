@@ -3,15 +3,10 @@
 They name only the events, because a command, a URL or a key may hold a secret.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["identical_handlers"]
 

@@ -4,8 +4,6 @@ As in Consul, a block or object becomes a list of one dictionary, and a repeated
 (``service {…} service {…}``) a longer list.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.config.hcl_lexer import HclError, Kind, Lexer, Token

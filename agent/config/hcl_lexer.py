@@ -4,8 +4,6 @@ ACL rules arrive over HTTP, so time and memory must stay linear for any text. Th
 as text and parsed again after an upgrade, so reading a text differently changes a token's rights.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from dataclasses import dataclass

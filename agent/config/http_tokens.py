@@ -1,19 +1,14 @@
 """Reads one entry of the setting ``http_tokens``."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from agent.config.rule_language import parse_rules
 from agent.flags import UsageError
 from agent.secrets.credentials import can_be_sent
 from agent.secrets.in_flags import read_secret_lines
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from agent.decode import Body
+lazy from agent.decode import Body
 
 __all__ = ["HttpToken", "http_token"]
 

@@ -5,20 +5,14 @@ cannot be read counts as missing, and the start reports it. The readers are impo
 an agent with a key needs none of them before it opens its ports.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from gossip.system.paths import is_file, may_exist
+lazy from agent.config.schema import AgentConfig
 lazy from gossip.datadir.owner import Owner
 lazy from gossip.serf.snapshot import mentioned_members
 lazy from gossip.system.record_file import intact_records
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
 
 __all__ = ["former_peers", "has_wan_files", "last_owner"]
 

@@ -1,17 +1,12 @@
 """The UUID of this node, which stays the same when its name or address changes."""
 
-from __future__ import annotations
-
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
 from gossip.system.files import write_private
 from gossip.system.ownership import problem_with
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["ensure_node_id"]
 

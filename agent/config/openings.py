@@ -4,14 +4,9 @@ A missing file looks like a deliberate change. The reload applies it, since that
 from each protection.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Iterator
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["openings"]
 

@@ -1,22 +1,16 @@
 """Checks what a receiver needs of this machine, so that a mistake shows before the first incident."""
 
-from __future__ import annotations
-
 import json
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.decode import Body
 from agent.model.definitions import MAX_RECEIVERS
 from agent.model.receivers import NOT_HTTP, Format, receiver_definition
 from gossip.errors import ConfigError, GossipError
 from gossip.system.extras import install_hint
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.model.receivers import Receiver
-    from agent.secrets.in_flags import Line
+lazy from agent.model.receivers import Receiver
+lazy from agent.secrets.in_flags import Line
 
 __all__ = ["usable_receiver", "with_further_lines"]
 

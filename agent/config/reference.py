@@ -1,18 +1,12 @@
 """Generate the settings tables of the documentation from the declarations."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from agent.config.declaration import by_heading
 from agent.config.settings import DECLARED
 from agent.manual import Generated, table
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from agent.config.declaration import Setting
-    from agent.flags import Flag
+lazy from agent.config.declaration import Setting
+lazy from agent.flags import Flag
 
 __all__ = ["REFERENCE"]
 

@@ -4,12 +4,7 @@ The parsers turn a repeated block into a list of objects. An error such as "is n
 puzzle a user who wrote nothing but objects.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from collections.abc import Iterator
 
 __all__ = ["explain_definition_error", "is_repeated", "repeated_message"]
 

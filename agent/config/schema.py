@@ -3,21 +3,16 @@
 Its fields are declared in `agent.config.settings`, and its properties in `agent.config.derived`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
 
 from agent.config import pools
 from agent.config.blocks import Addresses, GossipTuning, HttpConfig, Limits, Ports
 from agent.config.derived import UncheckedConfig
 from agent.config.rules import find_problems, find_warnings
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from gossip.config import Config
+lazy from gossip.config import Config
 
 __all__ = [
     "Addresses",

@@ -3,14 +3,10 @@
 They are recognised by keys that Consul lacks. Shared keys, such as ``node_name``, are unchanged.
 """
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
+from typing import Any
+lazy from collections.abc import Callable, Collection, Mapping
 
 __all__ = [
     "DEFAULTS",

@@ -3,14 +3,9 @@
 They are not refused, because the agent can run with them.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Iterator
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["slips"]
 

@@ -4,16 +4,12 @@ Consul has renamed some keys, so a setting can have several spellings. If more t
 newest wins, as in Consul.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.config.declaration import Kind, Setting
 from agent.config.settings import DECLARED
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["SETTINGS", "unify_keys"]
 

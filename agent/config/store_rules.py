@@ -1,16 +1,10 @@
 """Validation of the ``store`` settings."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from gossip.errors import ConfigError
+lazy from agent.config.derived import UncheckedConfig
 lazy from agent.config.etcd import EtcdSettings, parse_members
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.derived import UncheckedConfig
 
 __all__ = ["STORE_FILES", "etcd_settings", "store_problems"]
 

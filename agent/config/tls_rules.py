@@ -1,18 +1,12 @@
 """Validation of the TLS settings."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.config.addresses import UNIX, bind_problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.blocks import HttpsSettings
-    from agent.config.derived import UncheckedConfig
+lazy from agent.config.blocks import HttpsSettings
+lazy from agent.config.derived import UncheckedConfig
 
 __all__ = [
     "https_address_obstacle",

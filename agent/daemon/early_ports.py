@@ -4,16 +4,11 @@ Peers soon declare a member failed if its port refuses connections. A port that 
 answering gets the full suspicion timeout, which leaves time for a restart on a busy machine.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING
 
 from gossip.system.sockets import BACKLOG, bound_socket
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["listen_early"]
 

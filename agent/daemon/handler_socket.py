@@ -5,21 +5,15 @@ Without local trust it would need a token. So the programs get a Unix socket, wh
 user can open. That user can read the private key, the tokens and the data directory anyway.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+lazy from contextlib import ExitStack
 
 from agent.config.addresses import UNIX
 from agent.logs.lines import Value
-
-if TYPE_CHECKING:
-    from contextlib import ExitStack
-
-    from agent.http.app import HttpServer
+lazy from agent.http.app import HttpServer
 
 __all__ = ["serve_handlers"]
 

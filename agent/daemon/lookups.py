@@ -11,16 +11,11 @@ uvloop's `create_connection`, `create_server` and `create_datagram_endpoint` sti
 a name or for an address with a zone. Pass them a socket or a plain IP address.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+lazy import asyncio
+lazy from collections.abc import Iterator
 
 from agent.net.names import Names
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Iterator
 
 __all__ = ["own_lookups"]
 

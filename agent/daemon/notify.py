@@ -4,8 +4,6 @@
 leader. ``STOPPING=1`` is sent when the agent begins to stop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -9,21 +9,15 @@ have another checksum, so the agent tries each event that the same request could
     -where=app=web        that condition, which stands in the checksum instead of the node filter
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations, islice, permutations
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterator
 
 from agent.delivery.parts import filter_for, name_order
 from agent.delivery.selectors import alternatives, combined
 from gossip.wire.limits import NAME_MAX
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from agent.delivery.selection import Selection
-    from gossip.consul_events import FiredEvent, TagSelector
+lazy from agent.delivery.selection import Selection
+lazy from gossip.consul_events import FiredEvent, TagSelector
 
 __all__ = ["MAX_GUESSES", "guesses", "is_guessable"]
 

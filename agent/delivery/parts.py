@@ -4,21 +4,16 @@ An event has about 400 bytes for filter and payload. A selection that needs more
 events, its *parts*, and each member is named in one of them.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator, Sequence
 
 from gossip.consul_events import EVENT_PREFIX, encode_event
 from gossip.events import UserEvent
 from gossip.handlers.ids import part_id
 from gossip.patterns import MAX_PATTERN
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from gossip.consul_events import FiredEvent
+lazy from gossip.consul_events import FiredEvent
 
 __all__ = [
     "filter_for",

@@ -18,23 +18,17 @@ If the members could explain a difference, the repeat counts as a retry. That is
 answer names each selected member that the first event left out.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection
 
 from agent.delivery.parts import filter_for, name_order
 from agent.delivery.selectors import in_order
 from agent.events.sending import FireRefusedError, Refusal
 from gossip.patterns import PatternError, compile_pattern, searches
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from agent.delivery.selection import Selection
-    from agent.delivery.selectors import Selector
-    from agent.events.sending import Fired
-    from gossip.consul_events import FiredEvent, TagSelector
-    from gossip.wire.retained import EventSelector
+lazy from agent.delivery.selection import Selection
+lazy from agent.delivery.selectors import Selector
+lazy from agent.events.sending import Fired
+lazy from gossip.consul_events import FiredEvent, TagSelector
+lazy from gossip.wire.retained import EventSelector
 
 __all__ = ["DIFFERS", "check_plain", "check_retained", "check_selected", "used_id"]
 

@@ -20,21 +20,16 @@ member is in progress in these cases:
 A member that has a critical check at the gate, or is down, silent or has left, is never in progress.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Mapping
 
 from agent.deploy.last_runs import OUTRANKED, health_gate
 from agent.deploy.verdict import NEVER_RAN, UNHEALTHY
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import RolloutOptions
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from agent.deploy.deployments import Deployment
-    from agent.deploy.last_runs import Findings, LastRun
-    from gossip.wire.report import Report
+lazy from agent.deploy.deployments import Deployment
+lazy from agent.deploy.last_runs import Findings, LastRun
+lazy from gossip.wire.report import Report
 
 __all__ = ["Progress", "progress_of"]
 

@@ -1,7 +1,5 @@
 """Quotes a payload for a message, so that it reads as a value and shows its white space."""
 
-from __future__ import annotations
-
 __all__ = ["quoted"]
 
 MAX_SHOWN = 48

@@ -9,14 +9,9 @@ throughout. Events within a second of each other have no order. A member remembe
 among its last 4,096 events.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Callable, Mapping
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from gossip.wire.report import Report, Run
+lazy from gossip.wire.report import Report, Run
 
 __all__ = ["undone_run"]
 

@@ -5,8 +5,6 @@ far as that is demanded. The callers differ only in what they demand: see
 `agent.commands.rollout.turn` and `agent.deploy.deployments`. This file does no I/O.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from agent.durations import format_duration

@@ -1,7 +1,5 @@
 """The answer to a query that could not be processed. It needs no codec, which may fail to load."""
 
-from __future__ import annotations
-
 import struct
 
 __all__ = ["server_failure"]

@@ -1,17 +1,13 @@
 """The nodes, service instances and members that names stand for, in one form."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Collection, Hashable, Mapping
 
 from agent.model.entries import Status
 from gossip.errors import ConfigError
 from gossip.wire.address import parse_ip
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Hashable, Mapping
 
 __all__ = ["Host", "instances_in", "node_in"]
 

@@ -1,7 +1,5 @@
 """The UDP and TCP sockets of the DNS interface, and the bounds on their clients."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -9,7 +7,7 @@ import socket
 from collections import Counter
 from contextlib import suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.dns.failure import server_failure
 from agent.dns.throttle import PER_ROUND, Throttle
@@ -18,11 +16,9 @@ from agent.net.listeners import listen_tcp, serve
 from agent.process.first_use import ReplacedError
 from gossip.system.sockets import bound_socket, stop_listening, write_if_open
 from gossip.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from agent.dns.responder import Responder
-    from agent.dns.sources import Ask
-    from agent.monitoring.monitor import Monitor
+lazy from agent.dns.responder import Responder
+lazy from agent.dns.sources import Ask
+lazy from agent.monitoring.monitor import Monitor
 
 __all__ = ["MAX_CONNECTIONS", "MAX_PENDING", "DnsServer"]
 

@@ -1,20 +1,14 @@
 """The members of a pool, indexed for DNS names."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import cached_property
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.dns.hosts import Host
 from agent.pools.departed import departed
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.acl.rights import Rights
-    from gossip.events import Member
+lazy from agent.acl.rights import Rights
+lazy from gossip.events import Member
 
 __all__ = ["MemberTable"]
 

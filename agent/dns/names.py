@@ -1,12 +1,8 @@
 """What a name under the domain asks for."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from typing import NamedTuple
+lazy from collections.abc import Sequence
 
 __all__ = ["Kind", "Subject", "subject_of"]
 

@@ -1,9 +1,8 @@
 """Parses queries. Those of stub resolvers are read here, and all others by dnspython."""
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Sequence
 
 from dns.edns import ECSOption
 from dns.exception import DNSException
@@ -12,13 +11,9 @@ from dns.message import from_wire
 from dns.name import Name
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
+lazy from dns.edns import Option
 
 from agent.config.dns import MAX_UDP, PLAIN_UDP
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dns.edns import Option
 
 __all__ = ["HEADER", "Query", "parse_query"]
 

@@ -1,11 +1,10 @@
 """Builds DNS records, and knows their sizes so that an answer can be trimmed before it is packed."""
 
-from __future__ import annotations
-
 import re
 import struct
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Mapping, Sequence
 
 from dns.name import Name
 from dns.rdata import GenericRdata
@@ -18,15 +17,11 @@ from dns.rdtypes.ANY.PTR import PTR
 from dns.rdtypes.ANY.SOA import SOA
 from dns.rdtypes.ANY.TXT import TXT
 from dns.rdtypes.IN.SRV import SRV
+lazy from dns.rdata import Rdata
+lazy from dns.rdataset import Rdataset
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from dns.rdata import Rdata
-    from dns.rdataset import Rdataset
-
-    from agent.config.dns import DnsConfig
-    from agent.dns.hosts import Host
+lazy from agent.config.dns import DnsConfig
+lazy from agent.dns.hosts import Host
 
 __all__ = [
     "Entry",

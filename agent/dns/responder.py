@@ -1,10 +1,10 @@
 """Turns the bytes of a query into the bytes of its answer, trimmed to what the client can take."""
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections import Counter
+lazy from collections.abc import Sequence
 
 from dns.edns import EDECode, EDEOption
 from dns.flags import Flag
@@ -14,24 +14,18 @@ from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 from dns.rdtypes.ANY.OPT import OPT
 from dns.renderer import ADDITIONAL, ANSWER, AUTHORITY, Renderer
+lazy from dns.name import Name
 
 from agent.config.dns import PLAIN_UDP
 from agent.dns.queries import HEADER, Query, parse_query
 from agent.dns.records import Record, record
 from agent.dns.sources import Sources
 from agent.dns.zone import SLICE, Outcome, Question, Zone
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Sequence
-
-    from dns.name import Name
-
-    from agent.agent import Agent
-    from agent.dns.records import Entry
-    from agent.dns.sources import Ask
-    from agent.dns.throttle import Throttle
-    from gossip.system.tasks import Tasks
+lazy from agent.agent import Agent
+lazy from agent.dns.records import Entry
+lazy from agent.dns.sources import Ask
+lazy from agent.dns.throttle import Throttle
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Responder"]
 

@@ -11,8 +11,6 @@ token with the same rules. If a token's renewal takes over 1 s, its last rights 
 ``acl_down_policy`` is ``deny``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -20,7 +18,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import quote
 
 from agent.dns.hosts import Host, instances_in, node_in
@@ -32,14 +30,12 @@ from agent.http.cached import cache_scope
 from agent.logs.lines import Value
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from agent.acl.rights import Rights
-    from agent.agent import Agent
-    from agent.dns.throttle import Throttle
-    from gossip.aio import Cluster
-    from gossip.events import Member
-    from gossip.system.tasks import Tasks
+lazy from agent.acl.rights import Rights
+lazy from agent.agent import Agent
+lazy from agent.dns.throttle import Throttle
+lazy from gossip.aio import Cluster
+lazy from gossip.events import Member
+lazy from gossip.system.tasks import Tasks
 
 __all__ = [
     "Ask",

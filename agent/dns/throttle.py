@@ -1,7 +1,5 @@
 """Spreads a burst of queries over rounds of the event loop, so that probes are answered between."""
 
-from __future__ import annotations
-
 import asyncio
 
 __all__ = ["PER_ROUND", "Throttle"]

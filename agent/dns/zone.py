@@ -1,12 +1,11 @@
 """Decides what the answer to a question is: its code, its records and its reason."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterator, Sequence
 
 from dns.edns import EDECode
 from dns.exception import DNSException
@@ -20,14 +19,10 @@ from agent.dns.names import Kind, Subject, subject_of
 from agent.dns.records import Entry, Record
 from agent.dns.sources import DeniedError, NoDatacenterError, UnansweredError
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from agent.agent import Agent
-    from agent.dns.hosts import Host
-    from agent.dns.sources import Sources
-    from agent.dns.throttle import Throttle
+lazy from agent.agent import Agent
+lazy from agent.dns.hosts import Host
+lazy from agent.dns.sources import Sources
+lazy from agent.dns.throttle import Throttle
 
 __all__ = ["SLICE", "Outcome", "Question", "Zone"]
 

@@ -15,22 +15,16 @@ it lacks the tag or has another value, so that it can set a tag in steps. Its wa
 event for the handler selects the present value of the tag.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from gossip.consul_events import fired_event
 from gossip.events import UserEvent
 from gossip.system.waiters import Waiters
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from gossip.consul_events import FiredEvent
-    from gossip.delivery.event_feed import EventFeed
-    from gossip.serf.event_log.entries import Entry
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.delivery.event_feed import EventFeed
+lazy from gossip.serf.event_log.entries import Entry
 
 __all__ = ["LateTags"]
 

@@ -4,12 +4,10 @@ The core asks both questions in the middle of an input, so they only compute an 
 acts on a hidden event afterwards, in `Screening._read_hidden`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from agent.events.late_tags import LateTags
 from agent.logs.lines import Value
@@ -26,13 +24,9 @@ from gossip.handlers.ids import KnownIds
 from gossip.handlers.outcomes import failure, skipped_for_tags
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import NEW_LEADER
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from agent.model.entries import ServiceEntry
-    from gossip.consul_events import FiredEvent
-    from gossip.events import UserEvent
+lazy from agent.model.entries import ServiceEntry
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.events import UserEvent
 
 __all__ = ["Screening"]
 

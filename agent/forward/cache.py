@@ -15,8 +15,6 @@ The caller supplies the key and the function that asks a server. The key must co
 the answer depends on, including the token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import OrderedDict

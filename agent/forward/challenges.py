@@ -15,14 +15,9 @@ Memory is therefore bounded, and a delayed request expires after at most two lif
 requests sealed with a gossip key get here, so a stranger cannot force a new challenge.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.errors import WireError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["Challenges"]
 

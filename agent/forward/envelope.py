@@ -12,9 +12,8 @@ Requests are sealed with the primary key and opened with any key of the ring. An
 gossip key of its request. Forwarding thus keeps working during key rotation.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable
 
 # Lazy, to save memory and startup time in agents without keys.
 lazy from cryptography.exceptions import InvalidTag
@@ -23,9 +22,6 @@ lazy from cryptography.hazmat.primitives.hashes import SHA256
 lazy from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from gossip.errors import WireError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["OVERHEAD", "SALT_SIZE", "is_sealed", "open_clear", "open_sealed", "salt_of", "seal"]
 

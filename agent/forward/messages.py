@@ -13,18 +13,14 @@ and Allow. The content type is forced to JSON or plain text. Otherwise a server 
 in the browsers of another agent's users.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import AsyncGenerator, Iterable, Mapping
 
 from agent.config.blocks import MAX_BODY
 from gossip.errors import WireError
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable, Mapping
 
 __all__ = [
     "BATCH_PATH",

@@ -4,18 +4,13 @@ A server that hangs keeps its connections open. Without this, its requests would
 timeout although gossip has already named another server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import AsyncIterator, Callable
 
 from agent.pools.servers import leader_of
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from agent.pools.servers import Server, Servers
+lazy from agent.pools.servers import Server, Servers
 
 __all__ = ["Holder", "PendingRequests", "SupersededError"]
 

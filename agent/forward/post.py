@@ -4,18 +4,20 @@ If a firewall silently drops a connection, waiting reads and streams notice with
 be repeated, so it keeps the connection for its whole ``?wait=``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
 from functools import lru_cache
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakSet
+lazy from collections.abc import Iterator, Sequence
 
 import aiohttp
 from aiohappyeyeballs import start_connection
+lazy from aiohappyeyeballs import AddrInfoType
+lazy from aiohttp.client_proto import ResponseHandler
+lazy from aiohttp.connector import Connection
 
 from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
 from agent.net.dial import NEXT_ADDRESS
@@ -32,16 +34,8 @@ from agent.tls.verification import server_name
 from gossip.errors import GossipError
 from gossip.system.zones import LINK_LOCAL
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from aiohappyeyeballs import AddrInfoType
-    from aiohttp.client_proto import ResponseHandler
-    from aiohttp.connector import Connection
-
-    from agent.tls.contexts import Tls
-    from gossip.wire.address import Address
+lazy from agent.tls.contexts import Tls
+lazy from gossip.wire.address import Address
 
 __all__ = ["FORWARD_PATH", "Poster"]
 

@@ -1,7 +1,5 @@
 """The ways in which `agent.forward.post` fails."""
 
-from __future__ import annotations
-
 __all__ = ["PostError", "PostRefusedError", "UnreachedError"]
 
 

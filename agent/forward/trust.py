@@ -9,17 +9,12 @@ opens. While encryption is being rolled out (``encrypt_verify_incoming`` or ``_o
 unsealed requests are still accepted or sent.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 from urllib.parse import unquote_plus
 
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from agent.pools.servers import Servers
-    from agent.tls.contexts import Tls
-    from gossip.aio import Cluster
+lazy from agent.pools.servers import Servers
+lazy from agent.tls.contexts import Tls
+lazy from gossip.aio import Cluster
 
 __all__ = [
     "NOT_FOR_YOU",

@@ -5,18 +5,14 @@ coming from a member grants nothing. List handlers call `Call.visible` or `Call.
 look at tokens themselves.
 """
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from agent.acl.rights import MANAGE, AclError, Need, Rights
 from agent.config.rule_language import Policy
 from agent.http.endpoint import Access, Call, Forwards, Reply, Route
 from agent.model.entries import DENIED
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "MANAGEMENT",

@@ -8,11 +8,9 @@ if it revokes the token, changes its rules, or starts to require one. ``trust_lo
 true`` and a reload admit local clients again.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.acl.rights import AclError
 from agent.http.access import OPEN
@@ -22,13 +20,9 @@ from agent.logs.lines import Value
 from agent.model.entries import DENIED
 from agent.model.registrant import Registrant
 from agent.secrets.credentials import digest
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.acl.own_tokens import Lease
-    from agent.http.endpoint import Call, Route
-    from agent.http.guard import Caller
+lazy from agent.acl.own_tokens import Lease
+lazy from agent.http.endpoint import Call, Route
+lazy from agent.http.guard import Caller
 
 __all__ = [
     "NOT_FORWARDED",

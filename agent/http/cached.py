@@ -4,10 +4,7 @@ Unlike us, Consul ignores ``no-cache``, and heeds the other directives of ``Cach
 the list of datacenters.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from agent.durations import parse_duration
 from agent.forward.cache import Freshness
@@ -18,11 +15,9 @@ from agent.http.error_responses import HttpError
 from agent.http.query import blocking, unquote
 from agent.http.reading import WAIT
 from agent.secrets.credentials import digest
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.forward.cache import Fetch
-    from agent.http.endpoint import Route
+lazy from agent.agent import Agent
+lazy from agent.forward.cache import Fetch
+lazy from agent.http.endpoint import Route
 
 __all__ = ["answer_cached", "cache_scope"]
 

@@ -9,15 +9,9 @@ must escape an event's name with ``encodeURIComponent``, or ``a//b`` is redirect
 reload applies to new requests, and open streams continue.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.http.guard import proxy_header
-
-if TYPE_CHECKING:
-    from agent.http.endpoint import Call
-    from agent.http.guard import Guard
+lazy from agent.http.endpoint import Call
+lazy from agent.http.guard import Guard
 
 __all__ = ["ALLOW_METHODS", "cors_headers"]
 

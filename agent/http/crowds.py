@@ -3,19 +3,14 @@
 When many begin or end at once, 64 are handled at a time, with probes and other requests in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys
 from collections import deque
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.process.garbage import COLLECTOR
 from gossip.system.waiters import WAKES_PER_TURN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["FULL_COLLECTIONS", "Backlog"]
 

@@ -7,18 +7,12 @@ a client whose fire it would refuse, and a forwarded request keeps the mark. A c
 mark itself only gives up a right.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.acl.rights import Need
 from agent.config.rule_language import Policy
 from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
 from agent.http.routing import Target
-
-if TYPE_CHECKING:
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["mark_reader", "may_fire"]
 

@@ -5,18 +5,13 @@ credentials. Hundreds in one turn of the loop would delay acks until members sus
 The gate's header timeout limits how long each may take.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import OrderedDict
 from time import perf_counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.swim.runtime.connection_limits import Bounds, Places
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["Handshakes"]
 

@@ -14,16 +14,11 @@ Some waits can last minutes, and are of no use without the client. A handler pas
 A revoked token and a stop of the listener end these waits in the same way as a hang-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["at_hangup", "note_hangup", "until_hangup"]
 

@@ -5,11 +5,12 @@
 The gate and the dispatcher are those of plain HTTP, so both ports share routes, guards and limits.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
+lazy import asyncio
+lazy import socket
+lazy import ssl
+lazy from collections.abc import Callable, Iterator
 
 from agent.config.tls_rules import https_address_obstacle
 from agent.http.gate import client_of
@@ -17,16 +18,9 @@ from agent.http.handshakes import Handshakes
 from agent.http.tls_layer import HANDSHAKE, TlsLayer
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp
-
-if TYPE_CHECKING:
-    import asyncio
-    import socket
-    import ssl
-    from collections.abc import Callable, Iterator
-
-    from agent.http.gate import Gate
-    from agent.monitoring.monitor import Monitor
-    from agent.tls.https import HttpsCertificates
+lazy from agent.http.gate import Gate
+lazy from agent.monitoring.monitor import Monitor
+lazy from agent.tls.https import HttpsCertificates
 
 __all__ = ["HttpsPort"]
 

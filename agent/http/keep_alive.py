@@ -4,21 +4,15 @@ The agent may wait for its first join, or for another datacenter. If the client 
 then begins with status 200 and empty lines. An error follows as ``{"Status": …, "Error": …}``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import aclosing, suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncGenerator, Awaitable, Mapping
 
 from aiohttp.web_response import StreamResponse
+lazy from aiohttp.web_request import BaseRequest
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Mapping
-
-    from aiohttp.web_request import BaseRequest
-
-    from agent.forward.messages import Answer
+lazy from agent.forward.messages import Answer
 
 __all__ = ["HEADER", "STREAM_HEADERS", "kept_alive"]
 

@@ -4,19 +4,13 @@ A client has no queue, only a cursor. So it loses nothing that the log still has
 behind, and it gets a `Gap` for the rest.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.http.shared_json import shared_json
 from gossip.consul_events import fired_event
 from gossip.events import Gap, UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.http.endpoint import Call
-    from gossip.serf.event_log.entries import Entry
+lazy from agent.http.endpoint import Call
+lazy from gossip.serf.event_log.entries import Entry
 
 __all__ = ["LogReader"]
 

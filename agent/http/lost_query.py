@@ -5,14 +5,8 @@ The client names the parameters that it depends on in a header, which such a pro
 a proxy's access rules may rely on the URL.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.http.error_responses import HttpError
-
-if TYPE_CHECKING:
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["check_query"]
 

@@ -8,20 +8,15 @@
   aiohttp's parser has no switch to accept it.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from aiohttp.web_protocol import RequestHandler
+lazy from aiohttp.streams import StreamReader
+lazy from aiohttp.web_request import BaseRequest
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from aiohttp.streams import StreamReader
-    from aiohttp.web_request import BaseRequest
-
-    from agent.http.sending import WholeAnswer
+lazy from agent.http.sending import WholeAnswer
 
 __all__ = ["MAX_LINE", "HttpProtocol"]
 

@@ -1,25 +1,19 @@
 """Helpers for catalog reads: consistency, blocking, filters, ``?near=`` and headers."""
 
-from __future__ import annotations
-
 import random
 import re
 from math import inf
-from typing import TYPE_CHECKING
 from urllib.parse import quote
+lazy from collections.abc import Callable, Hashable, Mapping, Sequence
 
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, consistency, duration
 from agent.model.entries import folded
 from gossip.serf.coordinates import distance
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Mapping, Sequence
-
-    from agent.http.endpoint import Call
-    from agent.store.catalog import Instance
-    from agent.store.store import Store
-    from agent.store.watch import Topic
+lazy from agent.http.endpoint import Call
+lazy from agent.store.catalog import Instance
+lazy from agent.store.store import Store
+lazy from agent.store.watch import Topic
 
 __all__ = [
     "CACHED_PATHS",

@@ -1,9 +1,7 @@
 """Generate the documentation's tables of routes and fields from the routes and from OpenAPI."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Forwards
@@ -12,12 +10,8 @@ from agent.http.openapi.schemas import SCHEMAS
 from agent.http.reading import CACHED_PATHS
 from agent.http.unsupported import FEATURES
 from agent.manual import Generated, escaped, table
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.http.endpoint import Route
-    from agent.http.openapi.schemas import Schema
+lazy from agent.http.endpoint import Route
+lazy from agent.http.openapi.schemas import Schema
 
 __all__ = ["OURS", "REFERENCE"]
 

@@ -4,23 +4,17 @@ Only an answer about the token ends the stream. A failed lookup does not: the lo
 of an event are most needed during an outage, and a new stream would not replay them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import aclosing
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncGenerator
 
 from agent.acl.own_tokens import Lease
 from agent.acl.rights import UnknownTokenError
 from agent.http.endpoint import Forwards
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from agent.http.endpoint import Call, Route
+lazy from agent.http.endpoint import Call, Route
 
 __all__ = ["until_revoked"]
 

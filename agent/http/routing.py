@@ -1,20 +1,15 @@
 """Parsing of request targets, and the lookup of their routes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
+lazy from collections.abc import Callable, Iterable, Mapping
 
 from agent.http.endpoint import Methods, Route
 from agent.http.error_responses import HttpError, escaped
 from agent.http.query import unquote
 from agent.http.unsupported import feature_at
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
 
 __all__ = ["Router", "Target"]
 

@@ -1,18 +1,14 @@
 """Lets many readers of the same events share the work of encoding them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Any, AnyStr
+from typing import Any, AnyStr
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Callable, Hashable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from agent.acl.rights import Rights
-    from gossip.delivery.event_feed import EventFeed
-    from gossip.serf.event_log.entries import Entry
+lazy from agent.acl.rights import Rights
+lazy from gossip.delivery.event_feed import EventFeed
+lazy from gossip.serf.event_log.entries import Entry
 
 __all__ = ["SharedJson", "entry_key", "shared_json"]
 

@@ -14,23 +14,18 @@ it disconnects or times out. Closing at once could lose that message, because th
 connection that is closed with unread data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from collections import Counter
+lazy from collections.abc import Callable
 
 from agent.http.listener import ACCEPTED
 from agent.logs.lines import Value
 from agent.tls.verification import TLS_ONLY
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable
-
-    from agent.tls.contexts import Tls
+lazy from agent.tls.contexts import Tls
 
 __all__ = ["HANDSHAKE", "FirstByte", "TlsLayer"]
 

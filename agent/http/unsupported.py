@@ -4,8 +4,6 @@ A 404 would look like a typing error, and clients read it as "no such object". P
 Enterprise stay 404, as in Consul's free edition.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from agent.http.error_responses import HttpError

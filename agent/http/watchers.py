@@ -1,16 +1,12 @@
 """The connections of one port that carry blocking queries or streams."""
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from agent.http.crowds import FULL_COLLECTIONS
 from agent.overload import OverloadError
-
-if TYPE_CHECKING:
-    from agent.process.file_limit import SpareFiles
+lazy from agent.process.file_limit import SpareFiles
 
 __all__ = ["Watchers"]
 

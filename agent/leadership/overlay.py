@@ -16,13 +16,11 @@ return. On etcd, a server that does not lead overlays only while etcd refuses wr
 leader sees the member alive, and its view counts. Writes go to the leader, so only it has refusals.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.leadership.reconcile import FAILED, wanted
 from agent.leadership.refusals import Refusals
@@ -31,14 +29,10 @@ from agent.model.entries import SERF_CHECK, Status, are_two_nodes
 from agent.pools.departed import departed
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from agent.model.entries import CheckEntry
-    from agent.store.catalog import Instance
-    from agent.store.store import Store
-    from gossip.aio import Cluster
+lazy from agent.model.entries import CheckEntry
+lazy from agent.store.catalog import Instance
+lazy from agent.store.store import Store
+lazy from gossip.aio import Cluster
 
 __all__ = ["HealthOverlay"]
 

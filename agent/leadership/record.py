@@ -3,18 +3,14 @@
 <data_dir>/leadership.json   {"since": 1766166424000, "term": 1, "leader": ""}
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from agent.model.tags import MAX_SINCE, MAX_TERM, Claim
 from gossip.errors import ConfigError
 from gossip.system.files import write_private
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["FILE", "ElectionRecord", "load_record", "save_record"]
 

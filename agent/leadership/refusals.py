@@ -5,11 +5,9 @@ its service. So there is at most one note for each entry of the catalog. A note 
 changes, when a later write says otherwise, or when the disk works and nobody repeats the write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.model.entries import (
     SERF_CHECK,
@@ -21,10 +19,8 @@ from agent.model.entries import (
     folded,
 )
 from agent.store.watch import Topic
-
-if TYPE_CHECKING:
-    from agent.model.entries import CatalogWrite
-    from agent.store.store import Store
+lazy from agent.model.entries import CatalogWrite
+lazy from agent.store.store import Store
 
 __all__ = ["Refusals"]
 

@@ -9,12 +9,10 @@ The wait always ends. A member that does not know the call passes at once: Consu
 member, or an agent of 0.9.8. A silent one passes when the call times out, after three seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.local.anti_entropy.schedule import SYNC_CALL
 from agent.model.entries import SERF_CHECK, Status, are_two_nodes, folded
@@ -22,13 +20,9 @@ from agent.store.watch import Topic
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 from gossip.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.store.catalog import Catalog
-    from agent.store.store import Store
-    from gossip.aio import Cluster
+lazy from agent.store.catalog import Catalog
+lazy from agent.store.store import Store
+lazy from gossip.aio import Cluster
 
 __all__ = ["Returns", "wait_for_return"]
 

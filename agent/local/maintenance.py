@@ -1,16 +1,11 @@
 """Maintenance mode: a critical check that takes a node or service out of rotation."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.model.definitions import MAINTENANCE, NODE_CHECK, SERVICE_CHECK, CheckDefinition
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.local.state import LocalState
+lazy from agent.local.state import LocalState
 
 __all__ = [
     "NODE_CHECK",

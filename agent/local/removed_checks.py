@@ -4,14 +4,10 @@ An application that fails may deregister, or be deregistered for being critical.
 by the name of their service, since their IDs often change at each start. This file does no I/O.
 """
 
-from __future__ import annotations
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.model.entries import CheckEntry
+lazy from agent.model.entries import CheckEntry
 
 __all__ = ["Loss", "RemovedChecks", "Trace"]
 
@@ -22,7 +18,7 @@ MAX_REMOVED = 256
 class Trace(NamedTuple):
     """What matters here of a check. The attributes are those of `agent.local.checks.Check`."""
 
-    entry: CheckEntry
+    entry: "CheckEntry"
     added_at: float
     good_at: float
     failing_since: float | None
@@ -44,7 +40,7 @@ class Loss(NamedTuple):
     The clean-up of something that was dead already is no failure, as long as another service passes.
     """
 
-    entry: CheckEntry
+    entry: "CheckEntry"
     is_failure: bool
 
 

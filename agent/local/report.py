@@ -14,11 +14,8 @@ removed before, ``-healthy`` takes it for removed while critical. With a `Failur
 extra runs do change the status, and can so shorten a warm-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
-from typing import TYPE_CHECKING
 
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
@@ -27,12 +24,10 @@ from agent.model.definitions import MAINTENANCE
 from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
-
-if TYPE_CHECKING:
-    from agent.local.checks import Check, Checks
-    from agent.local.state import LocalState
-    from agent.model.entries import CheckEntry
-    from gossip.wire.report import Question, Report
+lazy from agent.local.checks import Check, Checks
+lazy from agent.local.state import LocalState
+lazy from agent.model.entries import CheckEntry
+lazy from gossip.wire.report import Question, Report
 
 __all__ = ["add_local_state"]
 

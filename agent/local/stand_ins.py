@@ -11,24 +11,18 @@ A file is named after the hash of its check's ID, so only an ID that can be gues
 Deregistering a stand-in ends it too. Stand-ins are never saved: each start finds them anew.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable, Iterator
+lazy from pathlib import Path
 
 from agent.local.checks import STAND_IN
 from agent.local.files import SavedStatus, file_name
 from agent.logs.lines import Value
 from agent.model.definitions import MAINTENANCE, NODE_CHECK, SERVICE_CHECK, CheckDefinition
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-    from pathlib import Path
-
-    from agent.local.checks import Checks
-    from agent.model.definitions import ServiceDefinition
+lazy from agent.local.checks import Checks
+lazy from agent.model.definitions import ServiceDefinition
 
 __all__ = ["UNREADABLE", "StandIns"]
 

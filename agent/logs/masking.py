@@ -5,8 +5,6 @@ datacenter's in ``?dc=east;token=S``. Any message may quote such a name, even at
 messages are masked where they leave: in the log, and in the errors of the HTTP interface.
 """
 
-from __future__ import annotations
-
 import re
 
 from gossip.wire.invitation import hide_invitations

@@ -7,18 +7,13 @@ Lines are numbered as they arrive. A line is dropped if the queue is full or its
 thread finds the gap in the numbers, and writes a notice with the count in its place.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import threading
 import time
 from collections import deque
 from queue import SimpleQueue
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["DROPPED", "MAX_BYTES", "MAX_LINES", "LineWriter", "Outlet"]
 

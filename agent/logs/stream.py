@@ -5,23 +5,18 @@ has its own queue, and a slow one receives a `Gap` in place of lost entries. Whi
 more detail than the configured level, our loggers are lowered to its level.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import logging
 import time
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 from gossip.delivery.subscriptions import Subscription
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from agent.logs.outlet import Outlet
-    from gossip.events import Gap
+lazy from agent.logs.outlet import Outlet
+lazy from gossip.events import Gap
 
 __all__ = ["TRACE", "LogEntry", "LogStream", "lost"]
 

@@ -6,15 +6,10 @@ send back. The tables cover the server and the Go client of Consul 1.8 and later
 neither read nor listed here is rejected as a typo.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.logs.lines import Value
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = [
     "CATALOG_CHECK",

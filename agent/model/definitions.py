@@ -4,25 +4,19 @@ All three use `service_definition` and `check_definition`. Values that are accep
 logging are listed in the definition's `warnings`, and fields without effect in `ignored`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy from collections.abc import Iterator, Mapping
 
 from agent.durations import format_duration
 from agent.model.consul_fields import CHECK, SERVICE
 from agent.model.entries import SERF_CHECK, ServiceEntry, Status
 from agent.model.metadata import meta_problem
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from agent.decode import Body
-    from agent.model.registrant import Registrant
+lazy from agent.decode import Body
+lazy from agent.model.registrant import Registrant
 
 __all__ = [
     "CONSUL_SERVICE",
@@ -170,7 +164,7 @@ class CheckDefinition:
     critical_after: int = 0
     alert_only: bool = False
     token: str = field(default="", repr=False)
-    registrant: Registrant | None = field(default=None, repr=False)
+    registrant: "Registrant | None" = field(default=None, repr=False)
     warnings: tuple[str, ...] = field(default=(), compare=False)
     ignored: tuple[str, ...] = ()
     bare_numbers: tuple[tuple[str, float], ...] = field(default=(), compare=False)

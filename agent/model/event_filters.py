@@ -1,7 +1,5 @@
 """Event filters in Serf's syntax: ``member-join,user:deploy``. Handlers also have ``latest:NAME``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gossip.errors import GossipError

@@ -16,15 +16,10 @@ that is absent then stays open, and `ID-` says that it has ended without a recov
 The tag names no check, because every member and every reader of the member list can see it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from enum import StrEnum
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 __all__ = [
     "FAIL_TAG",

@@ -1,12 +1,7 @@
 """Consul's limits on node and service metadata."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 __all__ = ["MAX_META", "MAX_META_KEY", "MAX_META_VALUE", "meta_problem"]
 

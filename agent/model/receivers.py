@@ -1,18 +1,13 @@
 """The receivers of notifications, as the setting ``notify`` defines them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.model.watches import is_header, is_url
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from agent.decode import Body
+lazy from agent.decode import Body
 
 __all__ = ["ALERTS_PATH", "NOT_HTTP", "Format", "Receiver", "receiver_definition"]
 

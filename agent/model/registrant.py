@@ -15,13 +15,9 @@ apply it too, but ignore the name unless they have ``http_tokens``. Port 8300 re
 that sends it with a body loses its own ``Connection`` header.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import parse_qsl, urlencode
-
-if TYPE_CHECKING:
-    from collections.abc import Container
+lazy from collections.abc import Container
 
 __all__ = ["HEADER", "Registrant"]
 

@@ -3,10 +3,8 @@
 Services are parsed by `agent.model.definitions.service_entry`, which accepts both spellings.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.durations import format_duration
 from agent.model.consul_fields import CATALOG_CHECK, CATALOG_DEFINITION, SERVICE
@@ -17,10 +15,8 @@ from agent.model.definitions import (
     weights_problem,
 )
 from agent.model.entries import CheckEntry, NodeEntry, Status
-
-if TYPE_CHECKING:
-    from agent.decode import Body
-    from agent.model.entries import Deregistration, Registration, ServiceEntry
+lazy from agent.decode import Body
+lazy from agent.model.entries import Deregistration, Registration, ServiceEntry
 
 __all__ = [
     "check_of",

@@ -1,19 +1,12 @@
 """Secrets in the definitions of services, checks, watches and receivers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from agent.secrets.credentials import credentials
 from agent.secrets.in_urls import url_secrets
-lazy from agent.model.watches import HttpHandler
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from agent.model.definitions import CheckDefinition, ServiceDefinition
-    from agent.model.receivers import Receiver
-    from agent.model.watches import Plan
+lazy from agent.model.definitions import CheckDefinition, ServiceDefinition
+lazy from agent.model.receivers import Receiver
+lazy from agent.model.watches import HttpHandler, Plan
 
 __all__ = ["secrets_in"]
 

@@ -5,18 +5,13 @@ are extensions, as are the keys ``idempotent``, ``latest`` and ``timeout``. A pl
 subscribes to pool events instead of querying an endpoint.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
 from agent.model.event_filters import QUERY, Filter, FilterError, parse_handler_filters
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.decode import Body
+lazy from agent.decode import Body
 
 __all__ = [
     "EVENT",

@@ -3,22 +3,16 @@
 Each function returns the headline, the reason and the next step.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.acl.rights import ALL_NODES, Need
 from agent.config.rule_language import Policy
 from agent.model.entries import DENIED, NOT_FOUND
 from agent.pools.phrases import shorten
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from agent.acl.rights import Rights
-    from agent.config.schema import AgentConfig
-    from agent.local.anti_entropy.schedule import Refusal
-    from agent.monitoring.survey import Report
+lazy from agent.acl.rights import Rights
+lazy from agent.config.schema import AgentConfig
+lazy from agent.local.anti_entropy.schedule import Refusal
+lazy from agent.monitoring.survey import Report
 
 __all__ = ["acl_outage_texts", "is_acl_outage_the_cause", "refused_sync_texts"]
 

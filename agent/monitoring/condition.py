@@ -1,9 +1,8 @@
 """Formats a member's checks, past troubles and last runs for `explain`, as far as the token may see."""
 
-from __future__ import annotations
-
 from math import ceil
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 from agent.acl.needs import may_read
 from agent.flags import as_argument
@@ -13,13 +12,9 @@ from agent.monitoring.incidents.rendering import timestamp
 from agent.monitoring.outages import check_story
 from agent.pools.phrases import counted, roughly
 from gossip.wire.receipt import ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.acl.rights import Rights
-    from agent.monitoring.inquiries import Statement
-    from gossip.wire.report import FailingCheck, PastTrouble, Run
+lazy from agent.acl.rights import Rights
+lazy from agent.monitoring.inquiries import Statement
+lazy from gossip.wire.report import FailingCheck, PastTrouble, Run
 
 __all__ = ["Condition", "may_read_output"]
 

@@ -1,19 +1,14 @@
 """A bounded summary of critical checks, which a server can send to a client every second."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Iterable
 
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
 from agent.model.entries import SERF_CHECK, CheckEntry, Status, folded
 from agent.pools.phrases import shorten
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.decode import Body
+lazy from agent.decode import Body
 
 __all__ = ["Critical", "is_maintenance", "render_check", "subject_of", "summarize"]
 

@@ -1,10 +1,9 @@
 """The state of the other datacenters, as the WAN pool shows it."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable, Iterable
 
 from agent.monitoring.conclusions import refused_join
 from agent.pools.phrases import shorten
@@ -14,14 +13,10 @@ from gossip.serf.tags import promise_in
 from gossip.stories import Story
 from gossip.swim.evidence import State
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from agent.decode import Body
-    from agent.pools.pool import Pool
-    from agent.pools.wan import WanPool
-    from gossip.events import Member
+lazy from agent.decode import Body
+lazy from agent.pools.pool import Pool
+lazy from agent.pools.wan import WanPool
+lazy from gossip.events import Member
 
 __all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of", "with_missed_seeds"]
 

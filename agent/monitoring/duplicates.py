@@ -3,21 +3,15 @@
 The name is that of a failed member that this agent replaces, or that of the datacenter.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.monitoring.outages import MAX_NAMED, Finding
 from agent.pools.phrases import shorten, some_names
 from agent.pools.seeds import REFUSAL_SHOWN
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.monitoring.datacenters import Federation
-    from agent.pools.pool import Pool
+lazy from agent.monitoring.datacenters import Federation
+lazy from agent.pools.pool import Pool
 
 __all__ = ["copied_ids", "held_name", "second_site"]
 

@@ -1,23 +1,18 @@
 """The work that all streams of one pool share. It runs only while a stream is open."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Iterator
 
 from agent.monitoring.overview import Overview, Shows, round_trip
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.agent import Agent
-    from agent.monitoring.outages import Observer
-    from agent.monitoring.survey import Report
-    from agent.pools.pool import Pool
-    from gossip.events import Member
-    from gossip.system.tasks import Tasks
+lazy from agent.agent import Agent
+lazy from agent.monitoring.outages import Observer
+lazy from agent.monitoring.survey import Report
+lazy from agent.pools.pool import Pool
+lazy from gossip.events import Member
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Feed"]
 

@@ -3,11 +3,9 @@
 An open panel or ``top`` repeats its request, so readers share an answer for a short time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64decode, b64encode
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.deploy.observer import is_in_maintenance
 from agent.encode import to_utf8_with_question_marks
@@ -23,11 +21,9 @@ from gossip.handlers.journal import MAX_LAST_RUNS, MAX_PAYLOAD
 from gossip.swim.evidence import State
 from gossip.wire.report import FailingCheck, PastTrouble, Question, Run, TroubleEnding
 from gossip.wire.user_event import MILLISECONDS_MAX
-
-if TYPE_CHECKING:
-    from agent.pools.pool import Pool
-    from gossip.system.tasks import Tasks
-    from gossip.wire.report import Report
+lazy from agent.pools.pool import Pool
+lazy from gossip.system.tasks import Tasks
+lazy from gossip.wire.report import Report
 
 __all__ = ["Inquiries", "Statement"]
 

@@ -5,20 +5,16 @@ probes run without a reader, so that a single ``gossip explain`` has their resul
 They open no incident, because one unanswered request is too little for an alarm.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import quote
 
 from agent.forward.forwarder import ACROSS, UNREACHED
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.forward.forwarder import Forwarder
-    from agent.pools.servers import Server
-    from agent.pools.wan import WanPool
-    from gossip.system.tasks import Tasks
+lazy from agent.forward.forwarder import Forwarder
+lazy from agent.pools.servers import Server
+lazy from agent.pools.wan import WanPool
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Failure", "Links"]
 

@@ -5,25 +5,20 @@ overview's. They never advise a new server: it would begin with an empty catalog
 would be lost when the real one returns.
 """
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable, Sequence
 
 from agent.model.tags import is_elected
 from agent.pools.phrases import MAX_NAMES, some_names
 from agent.pools.servers import server_of
 from gossip.events import MemberStatus
 from gossip.serf.tags import UNHEARD, promise_in
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from agent.pools.pool import Pool
-    from agent.pools.servers import Servers
-    from gossip.events import Member
+lazy from agent.pools.pool import Pool
+lazy from agent.pools.servers import Servers
+lazy from gossip.events import Member
 
 __all__ = [
     "ListedServer",

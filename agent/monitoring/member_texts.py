@@ -1,14 +1,9 @@
 """Keeps the text of each member, so that a list renders only the members that have changed."""
 
-from __future__ import annotations
+lazy from collections.abc import Callable
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.aio import Cluster
-    from gossip.events import Member
+lazy from gossip.aio import Cluster
+lazy from gossip.events import Member
 
 __all__ = ["MemberTexts"]
 

@@ -1,10 +1,8 @@
 """The monitor: the state that the readers of one agent share."""
 
-from __future__ import annotations
-
 import logging
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping
 
 from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.links import Links
@@ -12,22 +10,18 @@ from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.server_maintenance import ServerMaintenance
 from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
+lazy from agent.agent import Agent
 lazy from agent.monitoring.feed import Feed
+lazy from agent.monitoring.incidents.incident import Incident
 lazy from agent.monitoring.inquiries import Inquiries
+lazy from agent.monitoring.member_texts import MemberTexts
+lazy from agent.monitoring.metrics.reporter import Reporter
 lazy from agent.monitoring.notifications.notifier import Notifier
 lazy from agent.monitoring.survey import Survey
 lazy from agent.tls.contexts import expiry_remarks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from agent.agent import Agent
-    from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.member_texts import MemberTexts
-    from agent.monitoring.metrics.reporter import Reporter
-    from agent.tls.etcd import EtcdCertificates
-    from agent.watches.watcher import Watches
-    from gossip.handlers.holdup import Holdup
+lazy from agent.tls.etcd import EtcdCertificates
+lazy from agent.watches.watcher import Watches
+lazy from gossip.handlers.holdup import Holdup
 
 __all__ = ["Monitor"]
 

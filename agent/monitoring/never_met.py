@@ -3,14 +3,10 @@
 The warning does not change a command's exit status, and a ``-dev`` agent omits it.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.pools.pool import Pool
+lazy from agent.agent import Agent
+lazy from agent.pools.pool import Pool
 
 __all__ = ["deployment_warning", "recent_callers"]
 

@@ -4,19 +4,14 @@ Such a member can still join, and then flaps. The usual causes are a container b
 machine with two networks, and an advertised closed port or 127.0.0.1.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from gossip.stories import IF_FAMILIES_DIFFER, lost_address, other_family, unanswered_address
 from gossip.swim.detection.false_accusers import WINDOW
 from gossip.swim.evidence import Path, State, Tcp
-
-if TYPE_CHECKING:
-    from agent.pools.pool import Pool
-    from gossip.stories import Story
-    from gossip.swim.evidence import Change
+lazy from agent.pools.pool import Pool
+lazy from gossip.stories import Story
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["doubt_own_address", "family_behind", "family_gap", "family_hint"]
 

@@ -1,10 +1,7 @@
 """Which members this agent still reaches: whether it is alone, or in one part of its pool."""
 
-from __future__ import annotations
-
 import time
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from agent.join_advice import IF_LAST, IF_RETIRED
 from agent.monitoring.conclusions import (
@@ -21,10 +18,8 @@ from agent.monitoring.outages import Finding
 from agent.pools.phrases import counted, shorten, some_names
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
-
-if TYPE_CHECKING:
-    from agent.pools.census import Census
-    from agent.pools.pool import Pool
+lazy from agent.pools.census import Census
+lazy from agent.pools.pool import Pool
 
 __all__ = ["Reach", "lone_warning", "with_callers", "with_cause"]
 

@@ -7,11 +7,8 @@ The reason stays unknown to an agent that starts during the outage, or whose own
 the server's node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from agent.decode import Body
@@ -21,9 +18,7 @@ from agent.pools.phrases import shorten
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 from gossip.serf.tags import HOLD_TAG
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
+lazy from agent.agent import Agent
 
 __all__ = ["ServerMaintenance"]
 

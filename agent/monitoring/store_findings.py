@@ -3,14 +3,9 @@
 Each function returns the headline, the reason and the next step of a finding.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.pools.phrases import some_names
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = [
     "full_etcd_texts",

@@ -1,17 +1,13 @@
 """Asks servers how their stores are, for the health report and the overview."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from agent.decode import Body
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.pools.servers import Server
+lazy from agent.agent import Agent
+lazy from agent.pools.servers import Server
 
 __all__ = ["PROGRESS_PATH", "StoreFacts", "ask_progress", "progress_of", "store_facts"]
 

@@ -9,8 +9,6 @@ must never reach ours. This file imports nothing of the agent.
              partial (true if some recipients have the message)
 """
 
-from __future__ import annotations
-
 import io
 import json
 import logging

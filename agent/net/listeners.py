@@ -1,18 +1,13 @@
 """Listening sockets: TCP with small kernel buffers, and Unix with owner-only access."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from gossip.system.machine import machine_of
 from gossip.system.sockets import ACCEPTS, closed_on_error
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 __all__ = ["listen_tcp", "listen_unix", "remove_socket", "serve"]
 

@@ -4,19 +4,14 @@ There are no redirects, cookies, decompression, proxies from the environment or 
 aiohttp never resends a POST, so the caller can tell whether a failed one may have been processed.
 """
 
-from __future__ import annotations
-
 import errno
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import aiohttp
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from aiohttp.abc import AbstractStreamWriter
-    from aiohttp.connector import Connection
+lazy from aiohttp.abc import AbstractStreamWriter
+lazy from aiohttp.connector import Connection
 
 __all__ = ["TcpPool", "new_session", "post"]
 

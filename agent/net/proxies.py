@@ -4,8 +4,6 @@ aiohttp can read these too, but it would send requests for loopback to the proxy
 in ``NO_PROXY``, and add passwords from ``~/.netrc``.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from ipaddress import ip_address, ip_network

@@ -1,14 +1,9 @@
 """Makes every TLS context, so that the same files and names work everywhere and on every Python."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import socket
+lazy import socket
 
 __all__ = ["ca_expiry", "client_context", "make_context", "order_problem", "split_pem"]
 

@@ -1,7 +1,5 @@
 """Descriptions of connection errors for logs, check output and HTTP responses."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

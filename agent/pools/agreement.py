@@ -12,14 +12,13 @@ stream carries the overview, it asks every minute, after its view changes, and e
 difference. Without a stream, it follows up on a difference every minute until that ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
 import time
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable
 
 from agent.overload import OverloadError
 from agent.pools.phrases import members_that, some_names
@@ -29,12 +28,8 @@ from gossip.events import MemberStatus, QueryAnswer
 from gossip.serf.queries.views import ANSWER, COUNTED, MARK, VIEW_QUERY, ticket
 from gossip.swim.evidence import State
 from gossip.system.tasks import shield
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.aio import Cluster
-    from gossip.system.tasks import Tasks
+lazy from gossip.aio import Cluster
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Agreement", "Comparison"]
 

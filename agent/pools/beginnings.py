@@ -1,15 +1,9 @@
 """Finds the change with which a member's state began. A refuted suspicion begins nothing."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from gossip.swim.evidence import State
 from gossip.swim.journal import JOURNAL_SIZE
-
-if TYPE_CHECKING:
-    from gossip.aio import Cluster
-    from gossip.swim.evidence import Change
+lazy from gossip.aio import Cluster
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Beginnings", "is_refutation"]
 

@@ -1,17 +1,11 @@
 """The members of a pool by their state, at one position of the journal."""
 
-from __future__ import annotations
-
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping, Sequence
 
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from gossip.swim.evidence import Change
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Census"]
 

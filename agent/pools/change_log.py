@@ -4,20 +4,15 @@ A node that joins a large pool meets thousands of members at once. Beyond `MAX_J
 have the level DEBUG, and one line counts them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from gossip.stories import tell
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from agent.pools.history import History
-    from gossip.aio import Cluster
-    from gossip.swim.evidence import Change
+lazy from agent.pools.history import History
+lazy from gossip.aio import Cluster
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["log_changes"]
 

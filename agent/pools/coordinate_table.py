@@ -1,22 +1,18 @@
 """Node coordinates of a datacenter, learned by gossip or sent to the leader by clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.model.entries import folded
 from agent.pools.coordinates import node_coordinates
 from agent.store.watch import NODES
 from gossip.system.waiters import Waiters
-
-if TYPE_CHECKING:
-    from agent.pools.coordinates import NodeCoordinate
-    from agent.pools.pool import Pool
-    from agent.store.store import Store
-    from gossip.serf.coordinates import Coordinate
+lazy from agent.pools.coordinates import NodeCoordinate
+lazy from agent.pools.pool import Pool
+lazy from agent.store.store import Store
+lazy from gossip.serf.coordinates import Coordinate
 
 __all__ = ["CoordinateTable"]
 

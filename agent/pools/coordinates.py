@@ -5,20 +5,15 @@ acks, so a member is missing until it has been probed. See `agent.pools.coordina
 coordinates sent over HTTP.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
 from gossip.events import MemberStatus
 from gossip.serf.coordinates import ORIGIN, distance
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.aio import Cluster
-    from gossip.serf.coordinates import Coordinate
+lazy from gossip.aio import Cluster
+lazy from gossip.serf.coordinates import Coordinate
 
 __all__ = [
     "DatacenterCoordinates",

@@ -13,22 +13,18 @@ A refusal is shown for ``retry_interval`` plus 90 s after the last attempt. The 
 the machine joins, or when the member stops or gets another ID.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.model.entries import folded
 from agent.pools.names import has_own_id
 from gossip.events import MemberStatus
 from gossip.swim.addresses.claims import ID_TAG
-
-if TYPE_CHECKING:
-    from gossip.aio import Cluster
-    from gossip.events import Member
-    from gossip.wire.address import Address
+lazy from gossip.aio import Cluster
+lazy from gossip.events import Member
+lazy from gossip.wire.address import Address
 
 __all__ = ["Copies", "Outsider"]
 

@@ -4,16 +4,10 @@ DNS leaves them out (`agent.dns.members`), and the health routes show them as cr
 store takes no writes (`agent.leadership.overlay`).
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection
 
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 __all__ = ["departed"]
 

@@ -5,15 +5,11 @@ broken link keeps the same members on a detour until the repair. Under packet lo
 different members begin and end all the time.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Mapping, Sequence
 
 from gossip.swim.evidence import Path
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 __all__ = ["SAMPLE_INTERVAL", "Detours", "Loss"]
 

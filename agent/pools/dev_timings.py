@@ -1,20 +1,14 @@
 """Warns when a ``-dev`` agent, with its fast failure detection, gets other members."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from gossip.events import MemberJoined
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from agent.pools.pool import Pool
-    from gossip.delivery.subscriptions import Subscription
-    from gossip.system.tasks import Tasks
+lazy from agent.pools.pool import Pool
+lazy from gossip.delivery.subscriptions import Subscription
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["warn_when_joined"]
 

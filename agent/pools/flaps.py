@@ -4,18 +4,13 @@ Leaves, announced restarts and refuted suspicions do not count. The counts cover
 members per pool, and end with the process.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from gossip.stories import flapping, stray_ping
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from gossip.stories import Story
-    from gossip.swim.evidence import Change
+lazy from gossip.stories import Story
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Episode", "Flaps"]
 

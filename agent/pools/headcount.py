@@ -5,18 +5,12 @@ with the count of an equal request, or else with the members that have one of it
 After a change, it only looks at the members that differ; see `gossip.view.member_index`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-
-    from gossip.aio import Cluster
-    from gossip.events import Member
-    from gossip.view.member_index import Difference
+lazy from gossip.aio import Cluster
+lazy from gossip.events import Member
+lazy from gossip.view.member_index import Difference
 
 __all__ = ["Headcount", "SharedCounts"]
 

@@ -1,13 +1,12 @@
 """A pool's journal as the agent serves it: with indexes, wall-clock times and text."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Hashable
 
 from agent.pools.beginnings import Beginnings
 from agent.pools.census import Census
@@ -17,12 +16,8 @@ from gossip.events import MemberStatus
 from gossip.stories import HIDDEN, redact, tell
 from gossip.swim.detection import false_accusers
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from gossip.aio import Cluster
-    from gossip.swim.evidence import Change
+lazy from gossip.aio import Cluster
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["History"]
 

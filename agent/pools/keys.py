@@ -8,19 +8,14 @@ may have been deleted or supplied on purpose. `agent.config.exposure` decides wh
 pool may start in plain text, and then it gets a warning.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
 from agent.config.last_start import has_wan_files
 from gossip.driver.keyring_file import create_keyring
 from gossip.wire.keyring import fingerprint
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
-    from agent.pools.pool import Pool
+lazy from agent.config.schema import AgentConfig
+lazy from agent.pools.pool import Pool
 
 __all__ = ["KeyWarnings", "inherit_keys"]
 

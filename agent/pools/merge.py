@@ -9,19 +9,13 @@ tag is checked for every role. A datacenter's LAN and WAN pools never merge, alt
 would satisfy the rules of both. `agent.pools.names` keeps names and node IDs unique.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.pools.servers import server_of, tag_port
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 __all__ = [
     "address_problem",

@@ -12,21 +12,15 @@ because the joining agent cannot fix it. The catalog then keeps the first node; 
 `agent.store.writes`.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 from agent.model.entries import are_two_nodes, folded
 from agent.version import is_ours
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 __all__ = ["MIN_PURGE", "Identities", "has_own_id"]
 

@@ -1,14 +1,8 @@
 """Finds the agents of a pool whose release is no longer supported beside this one."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.version import is_too_old
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from gossip.aio import Cluster
+lazy from gossip.aio import Cluster
 
 __all__ = ["OldMembers"]
 

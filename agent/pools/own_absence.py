@@ -6,15 +6,14 @@ Each update of a tag runs the ``member-update`` handlers of all agents. By defau
 delays a stop by 1 s, or by 2.5 s on a server with WAN peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
 import time
 from functools import partial
 from math import ceil, inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 from agent.durations import format_duration
 from agent.logs.lines import Value
@@ -25,13 +24,8 @@ from gossip.events import MemberStatus
 from gossip.system.files import remove_private, write_private
 from gossip.system.paths import ABSENT, exists
 from gossip.system.unreadable import warn_unreadable
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from gossip.aio import Cluster
-    from gossip.system.tasks import Tasks
+lazy from gossip.aio import Cluster
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["MAX_HOLD", "OwnAbsence"]
 

@@ -1,7 +1,5 @@
 """Parts of the sentences in the overview and in a comparison of views."""
 
-from __future__ import annotations
-
 from gossip.stories import listing
 
 __all__ = ["MAX_NAMES", "counted", "members_that", "roughly", "shorten", "some_names"]

@@ -4,21 +4,15 @@ Such a join succeeds, because all machines may share one list of seeds. But it i
 when two agents run on one machine, and the address of the other one is given without its port.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy import logging
+lazy from collections.abc import Sequence
 
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    import logging
-    from collections.abc import Sequence
-
-    from gossip.aio import Cluster
-    from gossip.system.tasks import Tasks
-    from gossip.wire.address import Address
+lazy from gossip.aio import Cluster
+lazy from gossip.system.tasks import Tasks
+lazy from gossip.wire.address import Address
 
 __all__ = ["SelfJoin"]
 

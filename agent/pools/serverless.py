@@ -1,16 +1,10 @@
 """Decides whether a pool has no server at all, as opposed to one that is down or not met yet."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.pools.owner import unseen_servers
 from agent.pools.servers import server_of
 from gossip.roster.roster import AWAY
-
-if TYPE_CHECKING:
-    from agent.pools.pool import Pool
-    from gossip.roster.roster import Roster
+lazy from agent.pools.pool import Pool
+lazy from gossip.roster.roster import Roster
 
 __all__ = ["is_serverless", "remaining_servers"]
 

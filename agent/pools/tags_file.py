@@ -1,7 +1,5 @@
 """The file of ``tags_file``, in Serf's format: one JSON object of strings. All functions block."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -9,15 +7,12 @@ import re
 import stat
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from gossip.errors import GossipError
 from gossip.system.files import remove_unfinished, sync_file, write_private
 from gossip.system.paths import exists
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["TagsFileError", "read_tags", "tidy", "write_tags"]
 

@@ -8,20 +8,14 @@ ID first *gathers*: any member that turns unhealthy meanwhile takes it instead o
 A settled ID opens its incident. A pool without the tag costs one look-up for each change of a member.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection
 
 from agent.model.fail_tag import KeyState, keys_in, made_at
 from gossip.events import Gap, MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from agent.pools.pool import Pool
-    from gossip.events import MemberEvent
+lazy from agent.pools.pool import Pool
+lazy from gossip.events import MemberEvent
 
 __all__ = ["Group", "UnhealthyMembers"]
 

@@ -4,19 +4,14 @@ The query has the seconds to look back, then the member's name. The answer has o
 always fits into a packet and reveals no third member.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Sequence
 
 from gossip.events import QueryAnswer
 from gossip.swim.evidence import Tcp, Way
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.aio import Cluster
-    from gossip.events import QueryReceived
+lazy from gossip.aio import Cluster
+lazy from gossip.events import QueryReceived
 
 __all__ = ["QUERY", "Testimony", "ask", "testify"]
 

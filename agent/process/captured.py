@@ -1,13 +1,8 @@
 """Truncation of check output."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.secrets.in_urls import hide
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["MAX_EXCERPT", "MAX_OUTPUT", "Tail", "both_ends", "cut"]
 

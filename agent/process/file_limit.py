@@ -11,21 +11,17 @@ All others are `SpareFiles`, and so are the shares of the two ports that a clien
 shares, connections to one port could use every descriptor and block the other ports.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
 import os
 import resource
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from agent.logs.lines import quiet_loop
 from agent.overload import OverloadError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "ENOUGH",

@@ -9,19 +9,14 @@ never imports: gossip, handlers, the member list, firing, listing and following 
 ``tests/agent/daemon/test_late_imports.py`` finds what is missing there.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["ReplacedError", "load_main_job", "pin_release"]
 

@@ -3,8 +3,6 @@
 An ID, a start time and a boot ID name one process for good. This needs Linux.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import NamedTuple

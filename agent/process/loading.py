@@ -1,15 +1,10 @@
 """Fast on-demand import of large modules."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys
 from importlib import import_module
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from types import ModuleType
+lazy from types import ModuleType
 
 __all__ = ["load"]
 

@@ -4,8 +4,6 @@
 tracebacks and the message of a fatal error all pass through an `Outlet`, and none can block.
 """
 
-from __future__ import annotations
-
 import atexit
 import io
 import os

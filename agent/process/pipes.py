@@ -3,16 +3,12 @@
 `theirs` is the child's end. The thread that starts the child closes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
 import time
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from agent.process.captured import Tail
+lazy from agent.process.captured import Tail
 
 __all__ = ["MAX_DRAINED", "Input", "Output"]
 

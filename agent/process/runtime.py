@@ -1,7 +1,5 @@
 """Platform information in the format of Serf's and Consul's statistics."""
 
-from __future__ import annotations
-
 import os
 import platform
 from functools import cache

@@ -5,8 +5,6 @@ leader's group is known. The kernel does not reuse a session's ID while any of i
 Callers must forget the ID once they have found the session empty.
 """
 
-from __future__ import annotations
-
 import signal
 
 from agent.process.table import processes_in_session

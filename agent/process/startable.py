@@ -12,18 +12,13 @@ Only the shell's message shows that a program is not on the ``PATH``, or is bein
 counts as failed if the command redirects its standard error.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import stat
 from itertools import dropwhile
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = ["obstacle", "shell_could_not_execute"]
 

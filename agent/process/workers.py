@@ -1,7 +1,5 @@
 """Named threads, each of which does one kind of work in order. They start at first use."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 __all__ = ["end_workers", "worker"]

@@ -1,20 +1,15 @@
 """Encodes responses and records. Lists of members are rendered in slices."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from msgpack import Packer
 
 from gossip.wire.address import parse_ip
 from gossip.wire.codec import pack_current
 from gossip.wire.rpc import encode_answer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 __all__ = ["encode"]
 

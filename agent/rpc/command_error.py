@@ -1,13 +1,9 @@
 """The error of a failed Serf RPC command."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["RpcError"]
 

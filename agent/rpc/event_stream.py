@@ -16,24 +16,19 @@ With the filter ``user:deploy,member-join``, and a client that reads only after 
 The client gets event 7, the join, and event 10.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from agent.model.event_filters import QUERY, USER
 from agent.watches.merged_events import MEMBER_KINDS, MemberChange
 from gossip.events import Gap, QueryReceived, UserEvent
 from gossip.serf.coalesce import Burst
 from gossip.serf.event_log.entries import OVERHEAD
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from agent.model.event_filters import Filter
-    from agent.watches.merged_events import Shown
-    from gossip.delivery.event_feed import EventFeed
+lazy from agent.model.event_filters import Filter
+lazy from agent.watches.merged_events import Shown
+lazy from gossip.delivery.event_feed import EventFeed
 
 __all__ = ["EventStream", "Queued", "kind_of", "queued"]
 

@@ -5,23 +5,17 @@ hides from its handlers, such as a Consul event for other nodes, and those that 
 It includes large events too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from agent.model.event_filters import QUERY, USER
 from agent.rpc.event_stream import EventStream, queued
 from agent.watches.merged_events import MergedEvents
 from gossip.events import EventsMissed, Gap, UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from agent.model.event_filters import Filter
-    from agent.watches.merged_events import Shown
-    from gossip.aio import Cluster
+lazy from agent.model.event_filters import Filter
+lazy from agent.watches.merged_events import Shown
+lazy from gossip.aio import Cluster
 
 __all__ = ["EventStreams"]
 

@@ -1,23 +1,18 @@
 """Serf RPC commands that change or list the keys of all members of the LAN pool."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable, Mapping
 
 from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError
 from gossip.wire.codec import text
 from gossip.wire.keyring import decode_key
+lazy from agent.rpc.session import Session
+lazy from gossip.keys.manager import KeyOperation, KeyResult
+lazy from gossip.wire.rpc import Request
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from agent.rpc.session import Session
-    from gossip.keys.manager import KeyOperation, KeyResult
-    from gossip.wire.rpc import Request
-
-    type _Command = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]
+type _Command = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]
 
 __all__ = ["COMMANDS"]
 

@@ -1,13 +1,7 @@
 """The queries that one client of Serf's RPC has received and may still answer."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.rpc.command_error import RpcError
-
-if TYPE_CHECKING:
-    from gossip.events import QueryReceived
+lazy from gossip.events import QueryReceived
 
 __all__ = ["PendingQueries"]
 

@@ -1,22 +1,17 @@
 """Serf RPC commands that send queries and respond to them."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable, Mapping
 
 from agent.rpc.command_error import RpcError
 from gossip.events import QueryAck
 from gossip.serf.queries.incoming import INTERNAL_PREFIX
 from gossip.wire.codec import boolean, int64, raw, text, text_map, texts, u8, u64
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from agent.rpc.session import Session
-    from gossip.calls.queries import QueryReplies
-    from gossip.events import QueryReply
-    from gossip.wire.rpc import Request
+lazy from agent.rpc.session import Session
+lazy from gossip.calls.queries import QueryReplies
+lazy from gossip.events import QueryReply
+lazy from gossip.wire.rpc import Request
 
 __all__ = ["COMMANDS"]
 

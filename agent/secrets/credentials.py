@@ -1,14 +1,9 @@
 """Which headers carry credentials (never logged or shown), and which tokens may be sent."""
 
-from __future__ import annotations
-
 from hashlib import sha256
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from agent.flags import looks_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 __all__ = ["MAX_TOKEN", "TOKENS", "can_be_sent", "credentials", "digest"]
 

@@ -3,15 +3,10 @@
 User names are masked too, because many services accept a token there. Paths are not masked.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 from urllib.parse import unquote_plus, urlsplit, urlunsplit
+lazy from collections.abc import Iterable, Iterator
 
 from agent.flags import looks_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 __all__ = ["hide", "shown_url", "url_secrets"]
 

@@ -1,7 +1,5 @@
 """What a committed write changed. Mirrors and timers are updated from these values alone."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.entries import Entry, KeyEntry, SessionEntry, TokenEntry

@@ -6,21 +6,15 @@ Only a probe ends a failure. Clients may never write again, and a small write ma
 that is too full for most others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Iterator
 
 from agent.clock import now
 from agent.logs.lines import Value
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    from gossip.system.tasks import Tasks
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["HANGING", "DiskHealth"]
 

@@ -1,22 +1,16 @@
 """The engine of a single server: SQLite on a thread, with a periodic backup copy."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 from agent.store.copies import Copies
 from agent.store.engine import Committed, Pending
 from agent.store.sqlite import Database
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from agent.store.mirror import Mirror
-    from agent.store.watch import Topic
+lazy from agent.store.mirror import Mirror
+lazy from agent.store.watch import Topic
 
 __all__ = ["EmbeddedEngine"]
 

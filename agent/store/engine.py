@@ -1,21 +1,16 @@
 """What the store needs from an engine. `agent.store.embedded` and `agent.store.etcd` provide it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy import asyncio
+lazy from collections.abc import Sequence
 
 from agent.model.entries import DiskError, StoreError
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Sequence
-
-    from agent.store.changes import Change
-    from agent.store.mirror import Mirror
-    from agent.store.watch import Topic
-    from agent.store.writes import Result, Write
+lazy from agent.store.changes import Change
+lazy from agent.store.mirror import Mirror
+lazy from agent.store.watch import Topic
+lazy from agent.store.writes import Result, Write
 
 __all__ = ["Committed", "Engine", "NoLeaderError", "Outcome", "Pending", "UncertainError"]
 
@@ -45,8 +40,8 @@ class Committed:
     """
 
     index: int
-    changes: Sequence[Change]
-    results: Sequence[Result]
+    changes: "Sequence[Change]"
+    results: "Sequence[Result]"
 
 
 type Outcome = Committed | StoreError
@@ -62,8 +57,8 @@ class Pending:
         failure: set if the engine could not store it.
     """
 
-    write: Write
-    done: asyncio.Future[Committed]
+    write: "Write"
+    done: "asyncio.Future[Committed]"
     term: int | None = None
     failure: GossipError | None = None
 

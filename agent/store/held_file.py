@@ -1,13 +1,8 @@
 """Tells whether the catalog's file has been deleted or replaced while it is open."""
 
-from __future__ import annotations
-
 import os
 import weakref
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
+lazy from pathlib import Path
 
 __all__ = ["HeldFile"]
 

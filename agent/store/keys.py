@@ -5,18 +5,12 @@ index never goes back. Tombstones are bounded and do not survive a restart; the 
 one may have had becomes the floor for all prefixes. At worst, one blocking query returns without news.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from itertools import chain
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.model.entries import PREFIX_END, KeyEntry
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.store.changes import KeysRemoved
+lazy from agent.store.changes import KeysRemoved
 
 __all__ = ["Keys"]
 

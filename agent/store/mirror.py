@@ -1,8 +1,6 @@
 """The committed state in memory. An engine updates it; readers never touch the engine's storage."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from agent.model.entries import (
     CheckEntry,
@@ -19,9 +17,6 @@ from agent.store.keys import Keys
 from agent.store.sessions import Sessions
 from agent.store.tokens import Tokens
 from agent.store.watch import ANY_WRITE, SESSIONS, TOKENS, Topic, Watch
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = ["Mirror"]
 

@@ -5,8 +5,6 @@ They split into groups that take turns, and every request waits for two rounds. 
 them return first, like PostgreSQL's ``commit_delay``.
 """
 
-from __future__ import annotations
-
 from gossip.system.waiters import Waiters
 
 __all__ = ["Regroup"]

@@ -4,11 +4,11 @@ A row has lookup columns, two indexes, and the rest of the entry as JSON, so a n
 migration. Foreign keys delete the services and checks of a removed node or service.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import sqlite3
+lazy from collections.abc import Iterator
 
 from agent.model.entries import (
     CheckEntry,
@@ -21,10 +21,6 @@ from agent.model.entries import (
     TokenEntry,
 )
 from agent.store.changes import BootstrapClosed, Change, LockDelay
-
-if TYPE_CHECKING:
-    import sqlite3
-    from collections.abc import Iterator
 
 __all__ = [
     "APPLICATION",

@@ -1,7 +1,5 @@
 """The mirror of the sessions."""
 
-from __future__ import annotations
-
 from agent.model.entries import SessionEntry, folded
 
 __all__ = ["Sessions"]

@@ -1,8 +1,7 @@
 """Writes one change to the SQLite tables. Rules, replicas and copies all go through `execute`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import sqlite3
 
 from agent.model.entries import (
     PREFIX_END,
@@ -27,9 +26,6 @@ from agent.store.changes import (
     TokenRemoved,
 )
 from agent.store.rows import body_of
-
-if TYPE_CHECKING:
-    import sqlite3
 
 __all__ = ["execute"]
 

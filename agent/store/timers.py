@@ -4,12 +4,10 @@ Only the leader runs timers, and deadlines are not stored. After a restart or an
 starts again in full, so neither these nor a clock jump can end a session or a lock delay early.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.durations import parse_duration
 from agent.model.entries import SessionEntry
@@ -17,9 +15,6 @@ from agent.store.changes import Change, LockDelay, LockDelayEnded, SessionEnded,
 from agent.store.writes import EndLockDelay, EndSessions
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 __all__ = ["ExpiryTimers"]
 

@@ -1,14 +1,9 @@
 """The mirror of the ACL tokens."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
 
 from agent.secrets.credentials import digest
-
-if TYPE_CHECKING:
-    from agent.model.entries import TokenEntry
+lazy from agent.model.entries import TokenEntry
 
 __all__ = ["MASTER_NAME", "Tokens"]
 

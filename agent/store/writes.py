@@ -1,7 +1,5 @@
 """The writes that `Store.write` accepts, in the nouns of the HTTP API."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.entries import CatalogWrite, Entry, KeyEntry, SessionEntry, StoreError, TokenEntry

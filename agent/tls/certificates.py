@@ -5,14 +5,14 @@ the name ``server.<datacenter>.<domain>``, because that name authenticates a ser
 `agent.tls.verification`).
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import ipaddress
 import os
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, cast
+from typing import cast
+lazy from collections.abc import Sequence
+lazy from pathlib import Path
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -28,10 +28,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from gossip.errors import GossipError
 from gossip.system.files import sync_file
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
 
 __all__ = [
     "MAX_DAYS",

@@ -5,8 +5,6 @@ changes. A certificate that peers will reject (expired, wrong CA, wrong name) is
 error. Gossip and checks work without it, so it should not keep the agent from starting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging
@@ -14,7 +12,8 @@ import ssl
 import stat
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 lazy from cryptography import x509
 
@@ -22,12 +21,8 @@ from agent.net.tls import ca_expiry, make_context, order_problem, split_pem
 from agent.tls.verification import server_name
 from gossip.errors import ConfigError
 from gossip.system.paths import is_file
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from agent.config.blocks import HttpsSettings, TlsSettings
-    from agent.config.schema import AgentConfig
+lazy from agent.config.blocks import HttpsSettings, TlsSettings
+lazy from agent.config.schema import AgentConfig
 
 __all__ = [
     "Authorities",
@@ -80,7 +75,7 @@ class Tls:
 
     incoming: ssl.SSLContext | None
     outgoing: ssl.SSLContext | None
-    settings: TlsSettings
+    settings: "TlsSettings"
     domain: str
     ends: dict[str, dt.datetime]
     doubt: str

@@ -1,23 +1,17 @@
 """The certificates for connections to etcd, and the rules for replacing them."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy import ssl
+lazy from collections.abc import Iterator
 
 from agent.config.blocks import TlsSettings
 from agent.net.tls import client_context, order_problem
 from agent.tls.contexts import expiry_times, file_remarks, log_daily, log_remarks, read_authorities
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Iterator
-
-    from agent.config.etcd import EtcdSettings
+lazy from agent.config.etcd import EtcdSettings
 
 __all__ = ["EtcdCertificates", "EtcdTls"]
 
@@ -30,7 +24,7 @@ class EtcdTls:
     """The loaded files. `ends` has their expiry times, by path."""
 
     context: ssl.SSLContext
-    settings: EtcdSettings
+    settings: "EtcdSettings"
     ends: dict[str, dt.datetime]
 
     @property

@@ -5,8 +5,6 @@ to another certificate or to less verification.
 Once a certificate is in use, an unusable one fails the reload instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging
@@ -15,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -33,12 +31,8 @@ from agent.tls.contexts import (
     skipped_remarks,
 )
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.blocks import HttpsSettings
-    from gossip.system.tasks import Tasks
+lazy from agent.config.blocks import HttpsSettings
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Certificate", "HttpsCertificates", "load_certificate", "names_in"]
 
@@ -59,7 +53,7 @@ class Certificate:
     """
 
     context: ssl.SSLContext
-    settings: HttpsSettings
+    settings: "HttpsSettings"
     names: frozenset[str]
     client_cas: frozenset[str] | None
     ends: dict[str, dt.datetime]

@@ -18,24 +18,18 @@ A former worker needs no such witness if its port has shown its end. After a pow
 knew it may be left.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from agent.watches.merged_events import MemberChange
 from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberReaped, MemberStatus
 from gossip.internals import Fate
 from gossip.joining.retry import RETURN_WAIT
 from gossip.serf.status.awaited import RETURN_TIMEOUT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from gossip.aio import Cluster
-    from gossip.events import Member, MemberEvent
+lazy from gossip.aio import Cluster
+lazy from gossip.events import Member, MemberEvent
 
 __all__ = ["Downtime"]
 

@@ -1,32 +1,26 @@
 """Turns the events of a reader into the runs of a Consul event watch."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.encode import to_utf8
 from agent.events.recent import RING_SIZE, event_index
 from agent.events.rendering import render_event
 from agent.watches.progress import News
 from agent.watches.serf_handlers import event_variables
+lazy from agent.model.watches import Plan
+lazy from agent.watches.plan_runner import PlanRunner
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.handlers.event_reader import Begin, EventReader
+lazy from gossip.handlers.selection import Taken
+lazy from gossip.system.tasks import Tasks
+lazy from gossip.wire.receipt import Receipt
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.model.watches import Plan
-    from agent.watches.plan_runner import PlanRunner
-    from gossip.consul_events import FiredEvent
-    from gossip.handlers.event_reader import Begin, EventReader
-    from gossip.handlers.selection import Taken
-    from gossip.system.tasks import Tasks
-    from gossip.wire.receipt import Receipt
-
-    type Shows = Callable[[str], bool]
-    """Tells whether a token may read the events with a name."""
+type Shows = Callable[[str], bool]
+"""Tells whether a token may read the events with a name."""
 
 __all__ = ["watch_events"]
 

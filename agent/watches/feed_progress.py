@@ -6,17 +6,13 @@ The first run gets the list, as with Consul. A cursor that the agent does not kn
 again, because the feed would replay its whole log. An agent without a feed is asked for its list.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
 
 from agent.events.rendering import id_index
 from agent.watches.pacing import NO_PROGRESS
 from agent.watches.progress import AnswerError, News, Progress, as_line, event_key, parse
-
-if TYPE_CHECKING:
-    from agent.model.watches import Plan
+lazy from agent.model.watches import Plan
 
 __all__ = ["FeedProgress"]
 

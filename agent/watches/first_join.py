@@ -3,14 +3,9 @@
 Before that, the agent lists only itself, and such a run would empty a load balancer.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from agent.model.watches import Plan
-    from agent.pools.seeds import Seeds
-    from gossip.aio import Cluster
+lazy from agent.model.watches import Plan
+lazy from agent.pools.seeds import Seeds
+lazy from gossip.aio import Cluster
 
 __all__ = ["JOIN_WAIT", "lists_lan_members", "wait_for_pool"]
 

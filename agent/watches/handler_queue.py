@@ -7,26 +7,21 @@ in the same order, as a fast one. After a restart, all coalescable events that w
 A member change whose handler does not start is tried again, like a user event and for as long.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable
 
 from agent.watches.serf_handlers import event_variables, user_event
 from gossip.handlers.event_reader import warn_missed
 from gossip.handlers.runner import NotStartedError
 from gossip.system.tasks import is_cancelled
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.watches.plan_runner import PlanRunner
-    from agent.watches.serf_handlers import Invocation
-    from gossip.handlers.event_reader import Begin, EventReader
-    from gossip.handlers.selection import Taken
-    from gossip.wire.receipt import Receipt
+lazy from agent.watches.plan_runner import PlanRunner
+lazy from agent.watches.serf_handlers import Invocation
+lazy from gossip.handlers.event_reader import Begin, EventReader
+lazy from gossip.handlers.selection import Taken
+lazy from gossip.wire.receipt import Receipt
 
 __all__ = ["HandlerQueue"]
 

@@ -5,23 +5,17 @@ to the ``?``. A handler that is removed, and added again with the same filter an
 ID. It therefore repeats no event.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from hashlib import blake2b
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy from collections.abc import Mapping, Sequence
 
 from agent.model.event_filters import USER
 from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
 from gossip.handlers.cursors import UNKNOWN
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from agent.model.watches import Plan
-    from gossip.handlers.cursors import ProgressFile
+lazy from agent.model.watches import Plan
+lazy from gossip.handlers.cursors import ProgressFile
 
 __all__ = [
     "describe",

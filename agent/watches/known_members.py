@@ -8,19 +8,15 @@ run for its failure or leave begins. So a departure that still waits at a stop i
 next start, and one that has begun a run is not repeated. All handlers share the list.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
 
 from gossip.events import Member, MemberStatus
 from gossip.handlers.cursors import MAX_WAIT
 from gossip.system.record_file import RecordFile
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
 
 __all__ = ["FILE_NAME", "KnownMembers"]
 

@@ -17,8 +17,6 @@ kill, or while the disk is full or hangs, is not found again.
 A file that cannot be read may list an orphan, so an agent with programs to run does not start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -28,7 +26,8 @@ import signal
 from contextlib import contextmanager, suppress
 from functools import partial
 from operator import index
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Iterator, Sequence
+lazy from pathlib import Path
 
 from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
@@ -44,12 +43,7 @@ from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
 from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Job, Writer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-    from pathlib import Path
-
-    from agent.model.watches import Plan
+lazy from agent.model.watches import Plan
 
 __all__ = ["Orphan", "Orphans"]
 

@@ -1,7 +1,5 @@
 """The pause between blocking queries, which prevents busy loops."""
 
-from __future__ import annotations
-
 __all__ = ["pause_after"]
 
 POLL = 1.0

@@ -11,21 +11,17 @@ whereas Consul repeats the whole list after a failure.
 This module has no clock and does no I/O. `agent.watches.watcher` and ``gossip watch`` drive it.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
 
 from agent.encode import to_utf8_with_question_marks
 from agent.model.watches import EVENT, KV_TYPES
 from agent.watches.pacing import pause_after
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.model.watches import Plan
+lazy from agent.model.watches import Plan
 
 __all__ = [
     "MISSED_HEADER",

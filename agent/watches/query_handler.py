@@ -5,12 +5,10 @@ response. No response is sent if the output is empty or the exit code is not 0. 
 asks for outcomes is told the reason and the exit code, never the output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
@@ -24,16 +22,12 @@ from gossip.handlers.outcomes import FAILED, HANDLED
 from gossip.handlers.runner import NotStartedError
 from gossip.system.tasks import Tasks
 from gossip.wire.query_outcome import QueryOutcome, QueryState
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.model.watches import Plan
-    from agent.watches.serf_handlers import Invocation
-    from gossip.aio import Cluster
-    from gossip.calls.queries import QueryRun
-    from gossip.events import QueryReceived
-    from gossip.wire.receipt import Receipt
+lazy from agent.model.watches import Plan
+lazy from agent.watches.serf_handlers import Invocation
+lazy from gossip.aio import Cluster
+lazy from gossip.calls.queries import QueryRun
+lazy from gossip.events import QueryReceived
+lazy from gossip.wire.receipt import Receipt
 
 __all__ = ["QueryHandlers"]
 

@@ -12,21 +12,15 @@ stdin             the payload, or one tab-separated line per member: name, addre
 The tags are read anew for each execution.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from agent.model.event_filters import QUERY, USER
 from agent.watches.progress import MISSED_VARIABLE
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from gossip.events import Member
-    from gossip.handlers.selection import Taken
+lazy from gossip.events import Member
+lazy from gossip.handlers.selection import Taken
 
 __all__ = ["ID_VARIABLE", "Invocation", "event_variables", "member_event", "query", "user_event"]
 
@@ -49,7 +43,7 @@ class Invocation:
     name: str
     env: dict[str, str]
     stdin: bytes
-    members: tuple[Member, ...] = ()
+    members: "tuple[Member, ...]" = ()
 
     def environment(self, own: Member) -> dict[str, str]:
         """Return the variables that describe the event and the local member, `own`."""

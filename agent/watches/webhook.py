@@ -3,11 +3,8 @@
 Redirects are not followed, because the body and headers are meant for the configured server only.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.durations import format_duration
@@ -19,13 +16,11 @@ from agent.secrets.in_urls import url_secrets
 from agent.watches.progress import MISSED_HEADER
 from gossip.handlers.outcomes import HANDLED, failure
 from gossip.handlers.runner import NotStartedError
-
-if TYPE_CHECKING:
-    from agent.model.watches import HttpHandler
-    from agent.net.dial import Dialer
-    from agent.watches.progress import News
-    from gossip.handlers.event_reader import Begin
-    from gossip.wire.receipt import Receipt
+lazy from agent.model.watches import HttpHandler
+lazy from agent.net.dial import Dialer
+lazy from agent.watches.progress import News
+lazy from gossip.handlers.event_reader import Begin
+lazy from gossip.wire.receipt import Receipt
 
 __all__ = ["call_handler"]
 

@@ -9,12 +9,12 @@ A caller may safely try again only if it knows that the handler did not run. So 
    If it hung up itself, a request that crosses that message would reset the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections import Counter
+lazy from collections.abc import Callable
 
 from gossip.arguments import checked_payload
 from gossip.calls.running import CURRENT_RUN, MAX_DEPTH, NoThreadError, Run, is_cancelled
@@ -25,13 +25,8 @@ from gossip.system.tasks import Tasks, is_spared
 from gossip.system.waiters import Waiters
 from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
 from gossip.wire.limits import ASK_PAYLOAD_MAX
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable
-
-    from gossip.calls.queries import QueryHandler, QueryHandlers
-    from gossip.wire.stream import StreamCodec
+lazy from gossip.calls.queries import QueryHandler, QueryHandlers
+lazy from gossip.wire.stream import StreamCodec
 
 __all__ = ["MAX_ANSWERING", "Answering"]
 

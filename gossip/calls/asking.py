@@ -7,8 +7,6 @@ connections that it accepts for calls do not count towards `max_streams`. With a
 recorded request cannot be replayed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -17,7 +15,8 @@ from contextlib import suppress
 from contextvars import copy_context
 from copy import copy
 from math import ceil
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.arguments import checked_payload, checked_seconds, checked_text
 from gossip.calls.running import MAX_DEPTH, call_depths
@@ -46,19 +45,14 @@ from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, RECORD_MAX, U32_MAX
 from gossip.wire.messages import Ack, ErrorReply, Ping, UserMessage
 from gossip.wire.serf import decode_serf
 from gossip.wire.stream import StreamReader
+lazy from gossip.calls.answering import Answering
+lazy from gossip.config import Config
+lazy from gossip.events import Member
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.messages import Message
+lazy from gossip.wire.stream import StreamCodec
 
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable, Callable
-
-    from gossip.calls.answering import Answering
-    from gossip.config import Config
-    from gossip.events import Member
-    from gossip.wire.address import Address
-    from gossip.wire.messages import Message
-    from gossip.wire.stream import StreamCodec
-
-    _Connect = Callable[[Address], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
+type _Connect = Callable[[Address], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
 __all__ = ["Asking"]
 

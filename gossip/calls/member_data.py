@@ -4,13 +4,12 @@ The cache is indexed by the digest of the bytes that arrived, never by a member'
 is used only while some member's tags announce exactly these bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from hashlib import blake2b
-from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
+lazy from collections import Counter
+lazy from collections.abc import Awaitable, Callable, Mapping
 
 from gossip.arguments import checked_payload, checked_seconds, checked_text
 from gossip.errors import (
@@ -22,12 +21,7 @@ from gossip.errors import (
 )
 from gossip.events import MemberStatus
 from gossip.serf.queries.incoming import INTERNAL_PREFIX
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from gossip.events import Member, QueryReceived
+lazy from gossip.events import Member, QueryReceived
 
 __all__ = ["DATA_QUERY", "DATA_TAG", "MemberData", "without_digest"]
 

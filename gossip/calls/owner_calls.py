@@ -9,10 +9,9 @@ depends on the evidence:
   with it until the member list says otherwise.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Awaitable, Callable, Mapping
 
 from gossip.errors import (
     AskError,
@@ -22,13 +21,8 @@ from gossip.errors import (
     NoHandlerError,
 )
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from gossip.events import Member
-    from gossip.view.view import PoolView
+lazy from gossip.events import Member
+lazy from gossip.view.view import PoolView
 
 __all__ = ["ask_owner"]
 

@@ -1,12 +1,13 @@
 """The application's query interface: reply iterators and handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from collections import Counter
+lazy from collections.abc import AsyncIterator, Awaitable, Callable
+lazy from types import TracebackType
 
 from gossip.arguments import checked_text
 from gossip.calls.running import Caller, NoThreadError, Run, is_cancelled
@@ -16,14 +17,8 @@ from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
 from gossip.serf.queries.incoming import INTERNAL_PREFIX
 from gossip.system.tasks import Tasks
 from gossip.wire.query_outcome import QueryOutcome, QueryState
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import AsyncIterator, Awaitable, Callable
-    from types import TracebackType
-
-    from gossip.serf.node import Node
-    from gossip.system.exits import ExitWait
+lazy from gossip.serf.node import Node
+lazy from gossip.system.exits import ExitWait
 
 __all__ = ["HANDLER_THREADS", "QueryHandler", "QueryHandlers", "QueryReplies", "QueryRun", "unsent"]
 

@@ -5,31 +5,26 @@ can say days later what a member ran. It is a call over TCP, on channels that re
 the application.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable
 
 from gossip.errors import AskError, AskUnsupportedError, NoHandlerError
 from gossip.system.records import from_data, to_data
 from gossip.system.stops import run_steps
 from gossip.wire.ask import FOR_REPORTS
 from gossip.wire.report import Question, Report
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from gossip.calls.answering import Answering
-    from gossip.calls.asking import Asking
-    from gossip.calls.queries import QueryHandler
-    from gossip.driver.streams import Streams
-    from gossip.events import QueryReceived
-    from gossip.system.machine import Machine
-    from gossip.wire.address import Address
-    from gossip.wire.stream import StreamCodec
+lazy from gossip.calls.answering import Answering
+lazy from gossip.calls.asking import Asking
+lazy from gossip.calls.queries import QueryHandler
+lazy from gossip.driver.streams import Streams
+lazy from gossip.events import QueryReceived
+lazy from gossip.system.machine import Machine
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.stream import StreamCodec
 
 __all__ = ["MAX_ASKED", "MAX_ASKERS", "NoReport", "Reply", "Reports"]
 

@@ -20,8 +20,6 @@ one with three callers of any kind, if 64 such calls to that member are open.
 If the system refuses an event handler its thread, the run counts as not started, and is tried again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading
@@ -32,18 +30,15 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable
+lazy from concurrent.futures import Future
+lazy from types import CodeType
 
 from gossip.system.exits import Hold, is_last_wait
 from gossip.system.signals import is_exit_by_signal, pass_exit_to_program
 from gossip.system.threads import DaemonThreads
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from concurrent.futures import Future
-    from types import CodeType
-
-    from gossip.system.exits import ExitWait
+lazy from gossip.system.exits import ExitWait
 
 __all__ = [
     "CURRENT_RUN",

@@ -9,13 +9,13 @@ The rules are in `gossip.datadir.owner`. A start has three steps:
 The record comes last, so the start after a kill or a full disk finds the same change again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import ExitStack
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
+lazy from pathlib import Path
 
 from gossip.datadir.old_peers import dial_peers, read_logged_time, read_snapshot
 from gossip.datadir.owner import (
@@ -40,16 +40,11 @@ from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
 from gossip.wire.keyring import fingerprint
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
-    from pathlib import Path
-
-    from gossip.joining.retry import Joiner
-    from gossip.retained.retained_events import RetainedEvents
-    from gossip.serf.node import Node
-    from gossip.view.insight import PoolInsight
-    from gossip.wire.address import Address
+lazy from gossip.joining.retry import Joiner
+lazy from gossip.retained.retained_events import RetainedEvents
+lazy from gossip.serf.node import Node
+lazy from gossip.view.insight import PoolInsight
+lazy from gossip.wire.address import Address
 
 __all__ = ["Directory", "Files"]
 

@@ -7,24 +7,18 @@ the peers are only hints: the member is a newcomer, and does not miss them.
 They are dialed only in the start that sets the snapshot aside, and not if all seeds are new.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from gossip.errors import GossipError
 from gossip.serf.event_log.stored import highest_time
 from gossip.serf.rejoin import FIRST_PAUSE, MAX_PAUSE, MAX_TOGETHER, MISSING_ROUNDS
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from gossip.joining.retry import Joiner
-    from gossip.view.insight import PoolInsight
-    from gossip.wire.address import Address
+lazy from gossip.joining.retry import Joiner
+lazy from gossip.view.insight import PoolInsight
+lazy from gossip.wire.address import Address
 
 __all__ = ["dial_peers", "read_logged_time", "read_snapshot"]
 

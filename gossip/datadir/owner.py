@@ -26,8 +26,6 @@ A library member keeps the record beside its ``event_log``, or else beside its `
 addresses of its first join are compared.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
 from typing import NamedTuple
 

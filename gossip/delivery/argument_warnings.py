@@ -3,18 +3,14 @@
 Raising would break the programs that pass them today and do not depend on them.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, get_args
 
 from gossip.consul_events import FiredEvent
 from gossip.events import Event, Gap, OptInEvent, UserEvent
-
-if TYPE_CHECKING:
-    from gossip.delivery.subscriptions import Subscription
+lazy from gossip.delivery.subscriptions import Subscription
 
 __all__ = ["warn_if_generator", "warn_if_silent"]
 

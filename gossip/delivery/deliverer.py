@@ -10,22 +10,17 @@ left meanwhile.
 nobody is a pool of one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.delivery.firing import NOT_JOINED
 from gossip.serf.event_log.receipts import Receipts
 from gossip.serf.event_log.verdict import FAILURES_UNKNOWN, NO_EVIDENCE
 from gossip.wire.receipt import Receipt, ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from gossip.delivery.early_leavers import EarlyLeavers
-    from gossip.delivery.firing import Firing, Sent
+lazy from gossip.delivery.early_leavers import EarlyLeavers
+lazy from gossip.delivery.firing import Firing, Sent
 
 __all__ = ["NOT_BACK", "Deliverer"]
 

@@ -16,21 +16,16 @@ A fires, and waits 2 s for ``retain``:
 If nobody leaves, nothing is sent. Serf and Consul give no receipts, so such a leaver stays omitted.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable
 
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 from gossip.serf.tags import is_capable
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from gossip.serf.event_log.receipts import Tally
-    from gossip.serf.node import Node
-    from gossip.wire.receipt import Receipt, Subject
+lazy from gossip.serf.event_log.receipts import Tally
+lazy from gossip.serf.node import Node
+lazy from gossip.wire.receipt import Receipt, Subject
 
 __all__ = ["AWAY", "EarlyLeavers", "Leavers"]
 

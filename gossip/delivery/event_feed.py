@@ -1,12 +1,19 @@
 """Reads a member's event log from a cursor. Every reader that can resume is built on this."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Collection,
+    Container,
+    Iterable,
+    Iterator,
+    Mapping,
+)
 
 from gossip.arguments import checked_text
 from gossip.delivery.subscriptions import Subscription
@@ -17,22 +24,10 @@ from gossip.serf.event_log.log import EventLog, Visibility
 from gossip.system.log_values import Value
 from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
+lazy from gossip.config import Config
+lazy from gossip.consul_events import FiredEvent
 lazy from gossip.delivery.event_names import EventNames
-
-if TYPE_CHECKING:
-    from collections.abc import (
-        AsyncGenerator,
-        Callable,
-        Collection,
-        Container,
-        Iterable,
-        Iterator,
-        Mapping,
-    )
-
-    from gossip.config import Config
-    from gossip.consul_events import FiredEvent
-    from gossip.serf.event_log.entries import Entries, Entry, Extent, Numbered
+lazy from gossip.serf.event_log.entries import Entries, Entry, Extent, Numbered
 
 __all__ = ["NOW", "OLDEST", "EventFeed", "LogSubscription"]
 

@@ -4,18 +4,12 @@ The indexes are caches, which each search brings up to date. So logging an event
 and each event is looked at once. They hold only numbers and names, and keep no payload alive.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable, Iterator
 
 from gossip.consul_events import name_of
 from gossip.events import UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-
-    from gossip.serf.event_log.entries import Entries, Entry, Numbered
+lazy from gossip.serf.event_log.entries import Entries, Entry, Numbered
 
 __all__ = ["EventNames"]
 

@@ -1,24 +1,19 @@
 """Fires a cluster's user events at a pace that the pool can follow, and collects their receipts."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
 from gossip.arguments import checked_payload, checked_text
 from gossip.delivery.early_leavers import AWAY, EarlyLeavers
 from gossip.errors import LimitError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-
-    from gossip.serf.event_log.receipts import Receipts
-    from gossip.serf.node import Node
-    from gossip.system.machine import Machine
-    from gossip.wire.receipt import Receipt, Subject
+lazy from gossip.serf.event_log.receipts import Receipts
+lazy from gossip.serf.node import Node
+lazy from gossip.system.machine import Machine
+lazy from gossip.wire.receipt import Receipt, Subject
 
 __all__ = ["NOT_JOINED", "Collection", "Firing", "Sent"]
 

@@ -3,22 +3,16 @@
 `gossip.serf.user_events.handover` does the exchanges. This module limits their time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.system.log_values import Value
 from gossip.wire.user_event import CONSUL_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.driver.driver import Driver
-    from gossip.serf.node import Node
-    from gossip.system.machine import Machine
+lazy from gossip.driver.driver import Driver
+lazy from gossip.serf.node import Node
+lazy from gossip.system.machine import Machine
 
 __all__ = ["HANDOVER_TIMEOUT", "LEAST_WAIT", "LastEvents"]
 

@@ -7,27 +7,22 @@ A subscription without a cursor gets a backlog 256 events at a time. Each batch 
 for a slow consumer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections import Counter
+lazy from pathlib import Path
 
 from gossip.driver.event_log_file import EventLogWriter
 from gossip.events import EventsMissed, UserEvent
 from gossip.system.stops import run_steps
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from pathlib import Path
-
-    from gossip.delivery.event_feed import EventFeed
-    from gossip.delivery.subscriptions import Subscription
-    from gossip.serf.event_log.entries import Extent
-    from gossip.serf.event_log.log import EventLog
-    from gossip.serf.node import Node
-    from gossip.system.machine import Machine
+lazy from gossip.delivery.event_feed import EventFeed
+lazy from gossip.delivery.subscriptions import Subscription
+lazy from gossip.serf.event_log.entries import Extent
+lazy from gossip.serf.event_log.log import EventLog
+lazy from gossip.serf.node import Node
+lazy from gossip.system.machine import Machine
 
 __all__ = ["Publisher"]
 

@@ -1,18 +1,14 @@
 """Bounded event queues that mark where a slow consumer lost events."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import AsyncIterator, Callable
+lazy from types import TracebackType
 
 from gossip.errors import LimitError
 from gossip.events import Gap, OptInEvent
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-    from types import TracebackType
 
 __all__ = ["Subscription"]
 

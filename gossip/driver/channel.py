@@ -4,21 +4,15 @@ The node sees only the ping that opens it. Calls therefore take none of its conn
 they are not in its flight record. `gossip.wire.ask` describes the messages.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.errors import WireError
 from gossip.system.sockets import write_if_open
 from gossip.wire.ask import AskAnswer, AskRequest
 from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size
 from gossip.wire.limits import STREAM_SLICE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.wire.stream import StreamCodec
+lazy from gossip.wire.stream import StreamCodec
 
 __all__ = ["IDLE_TIMEOUT", "MAX_CHANNELS", "Channel"]
 

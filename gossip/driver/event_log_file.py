@@ -18,13 +18,13 @@ While no reader and no further entry waits for an append, its result is *held*: 
 when the sync has ended. A lone fire then wakes the loop once instead of twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Awaitable, Callable, Iterable
+lazy from pathlib import Path
 
 from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
@@ -33,17 +33,11 @@ from gossip.system.held_result import HeldResult
 from gossip.system.locked_file import InUseError, LockedFile
 from gossip.system.paths import may_exist
 from gossip.system.syncs import Syncs, SyncThreads
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable, Callable, Iterable
-    from pathlib import Path
-
-    from gossip.serf.event_log.entries import Extent
-    from gossip.serf.event_log.log import EventLog
-    from gossip.serf.node import Node
-    from gossip.system.machine import Machine
-    from gossip.system.worker import Done
+lazy from gossip.serf.event_log.entries import Extent
+lazy from gossip.serf.event_log.log import EventLog
+lazy from gossip.serf.node import Node
+lazy from gossip.system.machine import Machine
+lazy from gossip.system.worker import Done
 
 __all__ = ["EventLogWriter"]
 

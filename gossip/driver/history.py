@@ -12,16 +12,11 @@ LINES counts the lines that were written atomically with this one. A file with f
 This module does no I/O.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 from gossip.serf.snapshot import checksummed, is_torn_line
-
-if TYPE_CHECKING:
-    from gossip.serf.node import Node
-    from gossip.serf.snapshot import Snapshot
+lazy from gossip.serf.node import Node
+lazy from gossip.serf.snapshot import Snapshot
 
 __all__ = ["JoinHistory"]
 

@@ -3,24 +3,18 @@
 `KeyringFile` does its I/O in a thread, so a slow disk does not block the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 from gossip.errors import ConfigError
 from gossip.system.files import remove_unfinished, write_private
 from gossip.system.ownership import problem_with_file
 from gossip.system.tasks import Tasks
 from gossip.wire.keyring import Keyring, KeyringError, decode_key, encode_key, fingerprint
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from gossip.serf.queries.keys import KeyChange
+lazy from gossip.serf.queries.keys import KeyChange
 
 __all__ = ["KeyringFile", "create_keyring", "read_keyring", "write_keyring"]
 

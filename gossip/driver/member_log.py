@@ -1,16 +1,11 @@
 """Logs the start of a member, and each change of status that it sees."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import State
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from gossip.serf.node import Node
-    from gossip.swim.evidence import Change
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["MemberLog"]
 

@@ -1,15 +1,10 @@
 """Rate-limited logging of a node's notices for the operator."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Callable, Iterable
 
 from gossip.swim.outbox import Routine
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable, Iterable
 
 __all__ = ["NoticeLog"]
 

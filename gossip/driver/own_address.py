@@ -7,25 +7,19 @@ machine has it. An address that stays away for `MOVE_AFTER` is replaced.
 A configured address is never replaced, and may return. So its loss is only reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
+lazy import socket
+lazy from collections.abc import Callable
 
 from gossip.errors import ConfigError
 from gossip.stories import lost_address
 from gossip.system.interfaces import is_on_an_interface, is_own
 from gossip.wire.address import parse_ip, plain_ip
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable
-
-    from gossip.serf.node import Node
-    from gossip.system.machine import Machine
+lazy from gossip.serf.node import Node
+lazy from gossip.system.machine import Machine
 
 __all__ = ["OwnAddress"]
 

@@ -3,8 +3,6 @@
 The warning can measure one probe interval too little.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from math import inf

@@ -13,22 +13,16 @@ A larger buffer would not do. Without a privilege it can usually only be doubled
 would then queue twice as much.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections import Counter
+lazy from collections.abc import Callable
 
 from gossip.system.sockets import queued_bytes
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable
-
-    from gossip.system.arp_resolver import ArpResolver
-    from gossip.wire.address import Address
+lazy from gossip.system.arp_resolver import ArpResolver
+lazy from gossip.wire.address import Address
 
 __all__ = ["Unresolved"]
 

@@ -3,8 +3,6 @@
 A health check says something about a deployment only if it began after the handler's end.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from math import inf
 

@@ -1,13 +1,8 @@
 """Remembers when the entries arrived that one reader of the event log has yet to deal with."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["Arrivals"]
 

@@ -15,27 +15,22 @@ A handler is notified of these losses, in ``GOSSIP_EVENTS_MISSED``:
 After a restart, the waiting events are coalesced as if they had come together.
 """
 
-from __future__ import annotations
-
 import asyncio
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from gossip.events import EventsMissed, Gap, UserEvent
 from gossip.handlers.arrivals import Arrivals
 from gossip.handlers.cursors import ReaderState
 from gossip.handlers.lookahead import Lookahead
 from gossip.handlers.selection import Selection
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from gossip.consul_events import FiredEvent
-    from gossip.handlers.catch_up import CatchUp
-    from gossip.handlers.record import RunRecord
-    from gossip.handlers.runner import Runner
-    from gossip.handlers.selection import Accepts, Taken
-    from gossip.view.view import PoolView
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.handlers.catch_up import CatchUp
+lazy from gossip.handlers.record import RunRecord
+lazy from gossip.handlers.runner import Runner
+lazy from gossip.handlers.selection import Accepts, Taken
+lazy from gossip.view.view import PoolView
 
 __all__ = ["Backlog", "Found", "Skip"]
 

@@ -1,25 +1,19 @@
 """Finds the retained events that a `latest` handler has yet to run, by asking its record."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from gossip.events import UserEvent
 from gossip.handlers.ids import part_ids
 from gossip.handlers.selection import Taken
 from gossip.retained.table import as_fired
 from gossip.serf.event_log.latest import rank_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from gossip.consul_events import FiredEvent, Service
-    from gossip.handlers.record import RunRecord
-    from gossip.handlers.runner import Runner
-    from gossip.retained.retained_events import RetainedEvents
-    from gossip.view.view import PoolView
-    from gossip.wire.receipt import Receipt
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.consul_events import FiredEvent, Service
+lazy from gossip.handlers.record import RunRecord
+lazy from gossip.handlers.runner import Runner
+lazy from gossip.retained.retained_events import RetainedEvents
+lazy from gossip.view.view import PoolView
+lazy from gossip.wire.receipt import Receipt
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["CatchUp"]
 

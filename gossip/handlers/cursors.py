@@ -19,8 +19,6 @@ event from the log and a peer supplies it again, the state's high-water marks re
 A `latest` run waits up to 2 s until its beginning is synced, and then starts with a warning.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -32,7 +30,9 @@ import threading
 from functools import partial
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Collection
+lazy from pathlib import Path
 
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
@@ -43,12 +43,7 @@ from gossip.system.paths import ABSENT
 from gossip.system.records import checked_line, read_line
 from gossip.system.syncs import Syncs, SyncThreads
 from gossip.system.writer import Job, Writer
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from pathlib import Path
-
-    from gossip.serf.event_log.latest import StoredLatest
+lazy from gossip.serf.event_log.latest import StoredLatest
 
 __all__ = ["ProgressFile", "ProgressFiles", "ReaderState"]
 
@@ -107,9 +102,9 @@ class ReaderState(NamedTuple):
     names: tuple[str, ...] = ()
     high_water_marks: tuple[tuple[str, int], ...] = ()
     is_ahead: bool = False
-    latest: StoredLatest = ()
+    latest: "StoredLatest" = ()
     key: str = ""
-    ran: StoredLatest = ()
+    ran: "StoredLatest" = ()
     catch_ups: int = 0
     moves: int = 0
 

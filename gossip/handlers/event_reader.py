@@ -21,14 +21,12 @@ After a backoff it connects, "after 1, 1 running" is saved, and the handler rebo
 The next start finds that run and counts 1 as missed. It runs 2, and reports one loss to that run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from enum import Enum, auto
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from gossip.handlers.backlog import Backlog, Skip
 from gossip.handlers.catch_up import CatchUp
@@ -38,23 +36,19 @@ from gossip.handlers.runner import NotStartedError
 from gossip.serf.coalesce import MAX_USER_EVENTS
 from gossip.system.log_values import Value
 from gossip.system.tasks import is_cancelled
+lazy from gossip.consul_events import Service
+lazy from gossip.events import UserEvent
+lazy from gossip.handlers.cursors import ProgressFile, ReaderState
+lazy from gossip.handlers.journal import RunJournal
+lazy from gossip.handlers.runner import Runner
+lazy from gossip.handlers.selection import Accepts, Taken
+lazy from gossip.retained.retained_events import RetainedEvents
+lazy from gossip.serf.event_log.latest import Rank
+lazy from gossip.view.view import PoolView
+lazy from gossip.wire.receipt import Receipt
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
-
-    from gossip.consul_events import Service
-    from gossip.events import UserEvent
-    from gossip.handlers.cursors import ProgressFile, ReaderState
-    from gossip.handlers.journal import RunJournal
-    from gossip.handlers.runner import Runner
-    from gossip.handlers.selection import Accepts, Taken
-    from gossip.retained.retained_events import RetainedEvents
-    from gossip.serf.event_log.latest import Rank
-    from gossip.view.view import PoolView
-    from gossip.wire.receipt import Receipt
-
-    type Begin = Callable[[], Awaitable[None]]
-    """Must be awaited just before a handler gets its input."""
+type Begin = Callable[[], Awaitable[None]]
+"""Must be awaited just before a handler gets its input."""
 
 __all__ = ["EventReader", "warn_missed"]
 

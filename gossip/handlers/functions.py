@@ -5,15 +5,16 @@ application's feed hides nothing, because its subscriptions get every event. Her
 the receipts apply those rules instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter
 from functools import partial
 from hashlib import blake2b
 from traceback import format_exception_only
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable, Iterable, Mapping
+lazy from contextvars import Context
+lazy from pathlib import Path
 
 from gossip.arguments import checked_text
 from gossip.calls.running import CURRENT_RUN, Caller, ExitError, NoThreadError, Run, is_cancelled
@@ -36,20 +37,14 @@ from gossip.system.log_values import Value
 from gossip.system.stops import CLEAN_UP_WAIT, run_steps
 from gossip.system.tasks import Tasks, is_spared, start_task
 from gossip.wire.receipt import Receipt, ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from contextvars import Context
-    from pathlib import Path
-
-    from gossip.consul_events import FiredEvent, Service
-    from gossip.events import UserEvent
-    from gossip.handlers.cursors import ProgressFile
-    from gossip.handlers.event_reader import Begin
-    from gossip.retained.retained_events import RetainedEvents
-    from gossip.system.exits import ExitWait
-    from gossip.view.view import PoolView
-    from gossip.wire.report import Question, Report
+lazy from gossip.consul_events import FiredEvent, Service
+lazy from gossip.events import UserEvent
+lazy from gossip.handlers.cursors import ProgressFile
+lazy from gossip.handlers.event_reader import Begin
+lazy from gossip.retained.retained_events import RetainedEvents
+lazy from gossip.system.exits import ExitWait
+lazy from gossip.view.view import PoolView
+lazy from gossip.wire.report import Question, Report
 
 __all__ = ["EventHandlers", "Registration"]
 

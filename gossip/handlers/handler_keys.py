@@ -5,17 +5,12 @@ is removed and added again finds its runs. But an edit renames that file, and re
 of another kind. For such handlers, a small file maps the name to the key.
 """
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from pathlib import Path
 
 from gossip.system.record_file import RecordFile
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from gossip.handlers.cursors import ProgressFile
+lazy from gossip.handlers.cursors import ProgressFile
 
 __all__ = ["HandlerKeys"]
 

@@ -5,15 +5,10 @@ members supply the lost entries again. The file therefore has a high-water mark 
 series: the highest sequence number that the handler got. An event without a stamp has its own mark.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Mapping
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from gossip.events import EventsMissed, UserEvent
+lazy from gossip.events import EventsMissed, UserEvent
 
 __all__ = ["HighWaterMarks", "count_above", "is_covered", "raised"]
 

@@ -1,7 +1,5 @@
 """Measures how long a handler has held up its events, and logs when that is too long."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,19 +1,13 @@
 """Finds the logged events that have a given ID, so that a retry is neither fired nor delivered."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from itertools import islice
-from typing import TYPE_CHECKING
 from uuid import UUID, uuid5
+lazy from collections.abc import Iterable
 
 from gossip.consul_events import id_of
 from gossip.events import UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.delivery.event_feed import EventFeed
+lazy from gossip.delivery.event_feed import EventFeed
 
 __all__ = ["MAX_PARTS", "KnownIds", "part_id", "part_ids"]
 

@@ -13,13 +13,13 @@ With several handlers for one name, the report has the event that any of them ra
 handler ends an older event and never gets to the newer one, the report has the older event.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from base64 import b64encode
 from contextlib import suppress
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy from collections.abc import Collection, Iterable
+lazy from pathlib import Path
 
 from gossip.consul_events import fired_event, meant_for
 from gossip.errors import WireError
@@ -36,21 +36,16 @@ from gossip.system.machine import machine_of
 from gossip.system.record_file import RecordFile
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-    from pathlib import Path
-
-    from gossip.consul_events import FiredEvent
-    from gossip.handlers.cursors import ProgressFile, ReaderState
-    from gossip.handlers.run_table import Runs
-    from gossip.handlers.runner import HandlerOptions
-    from gossip.handlers.selection import Taken
-    from gossip.retained.aside import Aside
-    from gossip.serf.event_log.latest import Rank, StoredLatest
-    from gossip.view.view import PoolView
-    from gossip.wire.receipt import Receipt
-    from gossip.wire.report import Question, Report
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.handlers.cursors import ProgressFile, ReaderState
+lazy from gossip.handlers.run_table import Runs
+lazy from gossip.handlers.runner import HandlerOptions
+lazy from gossip.handlers.selection import Taken
+lazy from gossip.retained.aside import Aside
+lazy from gossip.serf.event_log.latest import Rank, StoredLatest
+lazy from gossip.view.view import PoolView
+lazy from gossip.wire.receipt import Receipt
+lazy from gossip.wire.report import Question, Report
 
 __all__ = ["MAX_LAST_RUNS", "MAX_PAYLOAD", "RunJournal"]
 

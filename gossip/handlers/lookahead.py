@@ -14,23 +14,18 @@ A newer event replaces one that waits for another attempt, because its handler c
 idempotent watch was interrupted. The newest event still waits behind earlier ones of other names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
 from gossip.events import UserEvent
 from gossip.serf.event_log.latest import Latest
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
-
-if TYPE_CHECKING:
-    from gossip.handlers.catch_up import CatchUp
-    from gossip.handlers.cursors import ReaderState
-    from gossip.handlers.runner import Runner
-    from gossip.handlers.selection import Selection, Taken
-    from gossip.view.view import PoolView
+lazy from gossip.handlers.catch_up import CatchUp
+lazy from gossip.handlers.cursors import ReaderState
+lazy from gossip.handlers.runner import Runner
+lazy from gossip.handlers.selection import Selection, Taken
+lazy from gossip.view.view import PoolView
 
 __all__ = ["Lookahead"]
 

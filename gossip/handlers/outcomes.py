@@ -1,13 +1,8 @@
 """The receipts that a handler's run can have, and which of several is the worst."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from gossip.wire.receipt import Receipt, ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = [
     "CANNOT_START",

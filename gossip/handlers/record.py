@@ -33,11 +33,10 @@ Even if the log and the snapshot have lost an event that has run, the member doe
 older retained event.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import takewhile
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable, Sequence
 
 from gossip.handlers.high_water import count_above, is_covered, raised
 from gossip.handlers.ids import part_ids
@@ -47,20 +46,16 @@ from gossip.serf.event_log.entries import check_cursor
 from gossip.serf.event_log.latest import key_of, rank_of
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from gossip.consul_events import FiredEvent
-    from gossip.events import EventsMissed, UserEvent
-    from gossip.handlers.cursors import ReaderState
-    from gossip.handlers.high_water import HighWaterMarks
-    from gossip.handlers.run_table import RunTable
-    from gossip.handlers.runner import HandlerOptions
-    from gossip.handlers.selection import Taken
-    from gossip.serf.event_log.latest import Rank, StoredLatest
-    from gossip.wire.receipt import Receipt
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.events import EventsMissed, UserEvent
+lazy from gossip.handlers.cursors import ReaderState
+lazy from gossip.handlers.high_water import HighWaterMarks
+lazy from gossip.handlers.run_table import RunTable
+lazy from gossip.handlers.runner import HandlerOptions
+lazy from gossip.handlers.selection import Taken
+lazy from gossip.serf.event_log.latest import Rank, StoredLatest
+lazy from gossip.wire.receipt import Receipt
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["MAX_RUNS", "RunRecord"]
 

@@ -1,10 +1,8 @@
 """Turns what a reader does with its events into the receipts of one watch or event handler."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.consul_events import fired_event
 from gossip.handlers.backlog import Skip
@@ -23,15 +21,11 @@ from gossip.handlers.record import MAX_RUNS, RunRecord
 from gossip.handlers.selection import Taken
 from gossip.system.log_values import Value
 from gossip.wire.receipt import Receipt, ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.consul_events import FiredEvent
-    from gossip.events import UserEvent
-    from gossip.handlers.backlog import Backlog
-    from gossip.handlers.journal import RunJournal
-    from gossip.handlers.runner import Runner
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.events import UserEvent
+lazy from gossip.handlers.backlog import Backlog
+lazy from gossip.handlers.journal import RunJournal
+lazy from gossip.handlers.runner import Runner
 
 __all__ = ["Reporter"]
 

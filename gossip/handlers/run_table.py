@@ -5,17 +5,12 @@ Adding the file's lines in their order restores it. The file may have lost its e
 `gossip.handlers.record` whether a handler has run an event.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from gossip.handlers.outcomes import INTERRUPTED, NO_RUN
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["RunTable", "Runs", "has_begun"]
 

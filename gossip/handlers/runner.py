@@ -9,23 +9,18 @@ receipts of the events behind it are `running`. While an agent leaves, only memb
 start a run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections import Counter
+lazy from collections.abc import Awaitable, Callable, Collection
 
 from gossip.errors import GossipError
 from gossip.handlers.holdup import BUSY, NOT_STARTED, Holdup
 from gossip.system.log_values import Value
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Awaitable, Callable, Collection
-
-    from gossip.wire.receipt import Receipt
+lazy from gossip.wire.receipt import Receipt
 
 __all__ = ["GRACE", "OUTCOMES", "HandlerOptions", "NotStartedError", "Runner"]
 

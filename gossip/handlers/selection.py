@@ -1,22 +1,17 @@
 """Finds the events in the log that are meant for one watch or event handler."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 from gossip.consul_events import fired_event
 from gossip.events import UserEvent
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.delivery.event_feed import EventFeed
+lazy from gossip.handlers.cursors import ReaderState
+lazy from gossip.wire.retained import EventSelector
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from gossip.consul_events import FiredEvent
-    from gossip.delivery.event_feed import EventFeed
-    from gossip.handlers.cursors import ReaderState
-    from gossip.wire.retained import EventSelector
-
-    type Accepts = Callable[[UserEvent], bool]
+type Accepts = Callable[[UserEvent], bool]
 
 __all__ = ["Selection", "Taken", "count_unfinished"]
 

@@ -1,7 +1,5 @@
 """The forms in which a program names the members to join. The joiner knows only text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TypeGuard
 

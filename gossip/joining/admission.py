@@ -4,16 +4,11 @@ The callback runs while a packet or push/pull is being processed. An exception t
 the remaining messages, so it is turned into a rejection.
 """
 
-from __future__ import annotations
-
 import logging
 from inspect import iscoroutine
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from gossip.events import Admit, Member
+lazy from gossip.events import Admit, Member
 
 __all__ = ["FAILED", "Admission"]
 

@@ -22,23 +22,17 @@ A hang-up or a reply in HTTP counts as an answer, unless the member's own addres
 server that holds only the TCP port of a sibling does not count.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable
 
 from gossip.swim.push_pull import PushPullExchange
 from gossip.system.resolve import MAX_RESOLVED
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
-
-    from gossip.serf.node import Node
-    from gossip.swim.exchange import Exchange
-    from gossip.wire.address import Address
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.exchange import Exchange
+lazy from gossip.wire.address import Address
 
 __all__ = ["Isolation"]
 

@@ -3,25 +3,19 @@
 It answers before it asks. So of two members that start together, at least one finds the other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+lazy import logging
+lazy from collections.abc import Sequence
 
 from gossip.serf.state import Lifecycle
 from gossip.system.discovery.blocking import in_own_thread
 from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    import logging
-    from collections.abc import Sequence
-
-    from gossip.serf.node import Node
-    from gossip.system.discovery.mdns import Link, Responder
+lazy from gossip.serf.node import Node
+lazy from gossip.system.discovery.mdns import Link, Responder
 
 __all__ = ["LocalNetwork"]
 

@@ -6,8 +6,6 @@ A whole pool looks each name up about eight times a minute, and a lookup fails a
 that cannot reach its seeds logs its first 40 attempts, and then warns every 15 minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -16,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from gossip.arguments import checked_names
 from gossip.config import DEFAULT_PORT
@@ -35,15 +33,11 @@ from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from gossip.serf.node import Node
-    from gossip.swim.exchange import Exchange
-    from gossip.system.machine import Machine
-    from gossip.system.resolve import Lookup
-    from gossip.wire.address import Address
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.exchange import Exchange
+lazy from gossip.system.machine import Machine
+lazy from gossip.system.resolve import Lookup
+lazy from gossip.wire.address import Address
 
 __all__ = ["FIRST_PAUSE", "Joiner"]
 

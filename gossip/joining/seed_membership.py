@@ -3,11 +3,9 @@
 This serves the argument `seeds` of a cluster. `gossip.joining.workers` extends it for worker processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Sequence
 
 from gossip.errors import GossipError, JoinError
 from gossip.events import MemberStatus
@@ -15,13 +13,9 @@ from gossip.joining.addresses import Addresses, checked_addresses
 from gossip.system.discovery.forms import check_seed, shown_seed
 from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from gossip.joining.retry import Joiner
-    from gossip.system.machine import Machine
-    from gossip.view.insight import PoolInsight
+lazy from gossip.joining.retry import Joiner
+lazy from gossip.system.machine import Machine
+lazy from gossip.view.insight import PoolInsight
 
 __all__ = ["PATIENCE", "START_TIMEOUT", "SeedMembership", "checked_seeds"]
 

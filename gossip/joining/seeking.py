@@ -17,26 +17,20 @@ This module does no I/O. `gossip.joining.retry` drives it with asyncio, and the 
 It is outside the core, whose fields are part of every flight record.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from ipaddress import ip_address
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+lazy from random import Random
 
 from gossip.events import MemberStatus
 from gossip.serf.state import Lifecycle
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-    from random import Random
-
-    from gossip.serf.node import Node
-    from gossip.swim.exchange import Exchange
-    from gossip.wire.address import Address
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.exchange import Exchange
+lazy from gossip.wire.address import Address
 
 __all__ = ["WAVE_INTERVAL", "Seeker"]
 

@@ -3,23 +3,17 @@
 Each source is imported at its first use, so that other members start no slower.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+lazy import logging
+lazy import threading
+lazy from collections.abc import Callable, Collection, Mapping
 
 from gossip.system.discovery.blocking import in_own_thread
 from gossip.system.discovery.forms import Source, check_seed, split_seed
-
-if TYPE_CHECKING:
-    import logging
-    import threading
-    from collections.abc import Callable, Collection, Mapping
-
-    from gossip.joining.local_network import LocalNetwork
-    from gossip.serf.node import Node
+lazy from gossip.joining.local_network import LocalNetwork
+lazy from gossip.serf.node import Node
 
 __all__ = ["Sources"]
 

@@ -10,16 +10,14 @@ worker therefore omits such a sibling from its own calls at once. It removes it 
 after `FAILURE_SHOWN`, so that the crash is still reported as a failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket
-from collections.abc import Sequence  # noqa: TC003 - `typing.get_type_hints` needs it
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Sequence
 
 from gossip.arguments import checked_seconds
 from gossip.errors import ConfigError, GossipError
@@ -28,17 +26,13 @@ from gossip.joining.seed_membership import PATIENCE, START_TIMEOUT, SeedMembersh
 from gossip.serf.tags import is_worker
 from gossip.system.forks import NOT_INHERITED
 from gossip.wire.address import join_host_port, normal_ip
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from gossip.driver.driver import Driver
-    from gossip.joining.retry import Joiner
-    from gossip.swim.members import NodeInfo
-    from gossip.system.machine import Machine
-    from gossip.view.insight import PoolInsight
-    from gossip.view.member_index import MemberIndex
-    from gossip.wire.address import Address
+lazy from gossip.driver.driver import Driver
+lazy from gossip.joining.retry import Joiner
+lazy from gossip.swim.members import NodeInfo
+lazy from gossip.system.machine import Machine
+lazy from gossip.view.insight import PoolInsight
+lazy from gossip.view.member_index import MemberIndex
+lazy from gossip.wire.address import Address
 
 __all__ = ["WorkerMembership", "Workers"]
 

@@ -1,11 +1,10 @@
 """Pool-wide key management through Serf's key queries."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from collections.abc import AsyncIterator, Mapping
 
 from gossip.arguments import checked_payload
 from gossip.errors import GossipError, LimitError, WireError
@@ -16,13 +15,9 @@ from gossip.serf.event_log.verdict import FAILURES_UNKNOWN
 from gossip.wire.keyring import KeyringError, decode_key, encode_key, is_key_text
 from gossip.wire.limits import KEY_SIZES
 from gossip.wire.serf import KeyRequest, KeyResponse, decode_serf
+lazy from gossip.keys.rotation import RotationAction
+lazy from gossip.roster.pool import Pool
 lazy from gossip.roster.roster import own_roster
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
-
-    from gossip.keys.rotation import RotationAction
-    from gossip.roster.pool import Pool
 
 __all__ = ["KeyManager", "KeyOperation", "KeyResult", "RotationStep", "key_counts"]
 
@@ -142,7 +137,7 @@ class _Rotated:
     """The keys of one pool for `gossip.keys.rotation`."""
 
     keys: KeyManager
-    cluster: Pool
+    cluster: "Pool"
     relay_factor: int
     ignore_failed: bool
 

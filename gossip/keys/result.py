@@ -1,7 +1,5 @@
 """The result of a key operation."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 __all__ = ["KeyResult"]

@@ -17,18 +17,14 @@ stopped rotation leaves one too. So a rival that has installed its key earlier, 
 still lose it. Only a lock could prevent that.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Literal, Protocol
+from typing import Literal, Protocol
+lazy from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 from gossip.errors import GossipError
-from gossip.keys.result import KeyResult  # noqa: TC001 - `typing.get_type_hints` needs it
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+lazy from gossip.keys.result import KeyResult
 
 __all__ = ["RotatedKeys", "RotationAction", "RotationError", "RotationStep", "rotate"]
 
@@ -70,7 +66,7 @@ class RotationStep:
 
     action: str
     key: bytes = field(repr=False)
-    result: KeyResult | None
+    result: "KeyResult | None"
     problem: str = ""
 
     @property

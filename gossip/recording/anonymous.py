@@ -8,14 +8,12 @@ views, or a tied vote on a name conflict. It can also differ if members are name
 addresses, or if the failure table is full, since tags then decide which ends stay.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import fields, is_dataclass, replace
 from functools import cache
 from ipaddress import ip_address
 from string import ascii_letters, digits
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from gossip.errors import RecordError, WireError
 from gossip.recording.changes import replace_texts
@@ -32,9 +30,7 @@ from gossip.wire.messages import Ack, UserMessage, decode_message
 from gossip.wire.receipt import Receipt
 from gossip.wire.user_event import CONSUL_PREFIX, Stamp
 from gossip.wire.values import decode_filter
-
-if TYPE_CHECKING:
-    from gossip.recording.format import Effect, Step
+lazy from gossip.recording.format import Effect, Step
 
 __all__ = ["Anonymizer"]
 

@@ -4,18 +4,13 @@ A change is stored as a map of the fields of `gossip.swim.evidence.Change`, with
 their default. Its probe is such a map too. A reader ignores the fields that it does not know.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Mapping
 
 from gossip.swim.evidence import Change, Probe, State, Tcp, Way
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["read_change", "replace_texts", "store_change"]
 

@@ -1,10 +1,8 @@
 """Turns the recorder's memory into a file."""
 
-from __future__ import annotations
-
 import zlib
 from itertools import chain
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.errors import RecordError
 from gossip.recording.anonymous import Anonymizer
@@ -12,9 +10,6 @@ from gossip.recording.checkpoint import capture, restore
 from gossip.recording.cleaning import Cleaner
 from gossip.recording.format import unpack_all, write
 from gossip.version import __version__
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["export"]
 

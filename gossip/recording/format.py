@@ -20,18 +20,14 @@ Every version keeps this container and these keys, so that any release can list 
 release that made a record runs it, because a changed core would replay a history that never happened.
 """
 
-from __future__ import annotations
-
 import zlib
 from io import BytesIO
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Iterator
 
 import msgpack
 
 from gossip.errors import RecordError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
 
 __all__ = ["ADDRESS_INPUTS", "Effect", "Step", "packer", "read", "unpack_all", "write"]
 

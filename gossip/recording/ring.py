@@ -4,8 +4,6 @@ When the newer half is full, the older one is dropped and a new one begins. ``re
 compressed bytes.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import deque
 

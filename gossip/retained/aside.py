@@ -8,18 +8,13 @@ They have a file of their own.
 An event also needs no decision if the pool holds a later one with the same name and selector.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from pathlib import Path
 
 from gossip.retained.damage import check_encodable, check_listable
 from gossip.system.record_file import WholeFile
-from gossip.wire.retained import RetainedEvent  # noqa: TC001 - reading a `Batch` needs it
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from gossip.retained.table import Table
+lazy from gossip.retained.table import Table
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Aside"]
 
@@ -29,7 +24,7 @@ class Batch(NamedTuple):
 
     reason: str
     pool: int
-    entries: tuple[RetainedEvent, ...]
+    entries: "tuple[RetainedEvent, ...]"
 
 
 class _Moves(NamedTuple):

@@ -4,15 +4,10 @@ Only a faulty release writes them. Each check raises `ValueError`, which makes t
 the line as damaged. The limits of the wire are narrower, and would drop events that can be served.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from gossip.wire.codec import pack_large
-
-if TYPE_CHECKING:
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["check_date", "check_encodable", "check_listable"]
 

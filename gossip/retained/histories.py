@@ -9,15 +9,11 @@ A lifted event keeps its ID. A member that has run it, or an event that followed
 again. Within one history, a wrong clock changes no order.
 """
 
-from __future__ import annotations
-
 from heapq import merge
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Stop", "date_for", "interleaved", "joint_id"]
 

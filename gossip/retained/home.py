@@ -1,7 +1,5 @@
 """What a member stores beside its retained events. It does no I/O."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["Home", "Lifted"]

@@ -12,13 +12,14 @@ A member that cannot write its file, or has none, asks up to 8 others whether th
 and waits up to 2 s. A member with a retention of 0 keeps the events of others in memory only.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter, deque
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+lazy from contextvars import Context
+lazy from pathlib import Path
 
 from gossip.errors import LimitError, WireError
 from gossip.events import MemberStatus
@@ -40,21 +41,15 @@ from gossip.wire.retained import (
     decode_comparison,
     excess_of,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
-    from contextvars import Context
-    from pathlib import Path
-
-    from gossip.calls.reports import Reports
-    from gossip.consul_events import Service
-    from gossip.events import QueryReceived
-    from gossip.retained.table import Key
-    from gossip.serf.user_events.retained import Summary
-    from gossip.system.machine import Machine
-    from gossip.view.insight import PoolInsight
-    from gossip.wire.report import Question, Report
-    from gossip.wire.retained import EventSelector
+lazy from gossip.calls.reports import Reports
+lazy from gossip.consul_events import Service
+lazy from gossip.events import QueryReceived
+lazy from gossip.retained.table import Key
+lazy from gossip.serf.user_events.retained import Summary
+lazy from gossip.system.machine import Machine
+lazy from gossip.view.insight import PoolInsight
+lazy from gossip.wire.report import Question, Report
+lazy from gossip.wire.retained import EventSelector
 
 __all__ = ["RetainedEvents"]
 

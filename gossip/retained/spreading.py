@@ -7,21 +7,15 @@ order of names, which reaches everybody, and `SHORTCUTS` random members, which m
 Push/pulls repair what is left. Calls use the channels of `gossip.calls.reports`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Iterator
+lazy from random import Random
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError
 from gossip.system.tasks import start_task
 from gossip.wire.retained import RETAINED_QUERY, STORED_QUERY, Comparison, decode_comparison
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from random import Random
-
-    from gossip.calls.reports import Reports
+lazy from gossip.calls.reports import Reports
 
 __all__ = ["Spreading"]
 

@@ -5,10 +5,8 @@ the rank of the event that it replaces. It therefore beats that event and all ol
 that was retained meanwhile on the other side of a partition.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable
 
 from gossip.consul_events import (
     SERF_ID,
@@ -23,13 +21,9 @@ from gossip.consul_events import (
 )
 from gossip.wire.codec import pack_large
 from gossip.wire.retained import EventSelector
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from gossip.consul_events import Service
-    from gossip.events import Member
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.consul_events import Service
+lazy from gossip.events import Member
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["MAX_RETAINED", "Key", "Table", "as_fired", "checksum_of", "selects", "tombstone"]
 

@@ -8,12 +8,9 @@ is never passed on, and cannot outlast the agents that remember it. A witness's 
 once it is empty, that witness is not asked again. Serf, Consul and release 0.9.8 tell nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError, WireError
 from gossip.events import MemberStatus
@@ -22,11 +19,9 @@ from gossip.swim.members import NodeInfo
 from gossip.wire.failures import Failure, FailureAnswer
 from gossip.wire.limits import LIST_MAX
 from gossip.wire.serf import decode_serf
-
-if TYPE_CHECKING:
-    from gossip.events import QueryReceived
-    from gossip.roster.pool import Pool
-    from gossip.system.tasks import Tasks
+lazy from gossip.events import QueryReceived
+lazy from gossip.roster.pool import Pool
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["AWAITED_CALL", "AwaitedElsewhere"]
 

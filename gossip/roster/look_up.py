@@ -1,18 +1,12 @@
 """Asks other members whom they list under a name, with the query of Serf's name conflicts."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 from gossip.errors import WireError
 from gossip.events import MemberStatus, QueryAnswer
 from gossip.wire.serf import ConflictResponse, decode_serf
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from gossip.roster.pool import Pool
-    from gossip.wire.serf import MemberInfo
+lazy from gossip.roster.pool import Pool
+lazy from gossip.wire.serf import MemberInfo
 
 __all__ = ["is_listed", "look_up"]
 

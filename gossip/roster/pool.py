@@ -1,17 +1,13 @@
 """What the roster and its questions need from a `gossip.Cluster`."""
 
-from __future__ import annotations
+from typing import Protocol
+lazy from collections.abc import Mapping, Sequence
 
-from typing import TYPE_CHECKING, Protocol
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from gossip.calls.queries import QueryReplies
-    from gossip.config import Config
-    from gossip.events import Member
-    from gossip.internals import Internals
-    from gossip.swim.evidence import Change
+lazy from gossip.calls.queries import QueryReplies
+lazy from gossip.config import Config
+lazy from gossip.events import Member
+lazy from gossip.internals import Internals
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Pool"]
 
@@ -19,8 +15,8 @@ __all__ = ["Pool"]
 class Pool(Protocol):
     """One member's view of its pool, and its queries. `gossip.Cluster` has the full descriptions."""
 
-    config: Config
-    internals: Internals
+    config: "Config"
+    internals: "Internals"
 
     def members(self) -> list[Member]:
         """Return the listed members."""

@@ -11,12 +11,11 @@ Right after a join, it also waits for the members that had failed before, which 
 `Roster.lacks_failures` tells if they have not come.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterator
 
 from gossip.delivery.early_leavers import AWAY
 from gossip.errors import LimitError
@@ -25,14 +24,10 @@ from gossip.roster.look_up import look_up
 from gossip.roster.roster import Roster, remaining_suspects
 from gossip.serf.tags import is_worker
 from gossip.swim.addresses.claims import ID_TAG
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from gossip.events import Member
-    from gossip.roster.awaited_elsewhere import AwaitedElsewhere
-    from gossip.roster.pool import Pool
-    from gossip.wire.serf import MemberInfo
+lazy from gossip.events import Member
+lazy from gossip.roster.awaited_elsewhere import AwaitedElsewhere
+lazy from gossip.roster.pool import Pool
+lazy from gossip.wire.serf import MemberInfo
 
 __all__ = ["SuspectRollCall"]
 

@@ -41,10 +41,8 @@ The agent and the library differ only in the inputs:
 * Only a worker has siblings, whose ports show it that they have ended.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection, Iterable, Mapping
 
 from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
@@ -52,13 +50,9 @@ from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_capable, is_our_kind, is_worker
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
-
-    from gossip.events import Member
-    from gossip.roster.pool import Pool
-    from gossip.swim.members import NodeInfo
+lazy from gossip.events import Member
+lazy from gossip.roster.pool import Pool
+lazy from gossip.swim.members import NodeInfo
 
 __all__ = [
     "AWAY",

@@ -10,16 +10,12 @@ Unlike Serf, we reject implausible coordinates. A single one would displace this
 every node that probes it.
 """
 
-from __future__ import annotations
-
 from math import dist, inf, isfinite
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from random import Random
 
 from gossip.swim.runtime.floats import plain_sum
 from gossip.wire.coordinate import Coordinate
-
-if TYPE_CHECKING:
-    from random import Random
 
 __all__ = [
     "ORIGIN",

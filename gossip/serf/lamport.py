@@ -6,8 +6,6 @@ A time far in the future would push all clocks towards overflow and make normal 
 old. Serf accepts any value; we limit the size of a jump.
 """
 
-from __future__ import annotations
-
 __all__ = ["HIGHEST_TIME", "LamportClock"]
 
 HIGHEST_TIME = 2**63 - 1

@@ -6,18 +6,13 @@ minute later. We request a push/pull early, retry a few times and then assume th
 event.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.serf.lamport import LamportClock
-    from gossip.serf.user_events.ring import EventRing
-    from gossip.swim.runtime.timers import Timers
+lazy from gossip.serf.lamport import LamportClock
+lazy from gossip.serf.user_events.ring import EventRing
+lazy from gossip.swim.runtime.timers import Timers
 
 __all__ = ["EventRepair", "MemberRepair", "Requests"]
 

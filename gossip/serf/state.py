@@ -3,11 +3,9 @@
 A part takes it as ``serf``, and names the other parts that it needs in its constructor.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.serf.coalesce import Coalescer
 from gossip.serf.lamport import LamportClock
@@ -18,18 +16,14 @@ from gossip.serf.user_events.ring import EventRing
 from gossip.swim.members import Status
 from gossip.wire.messages import MessageType
 from gossip.wire.packet import Secret
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.events import Emitted
-    from gossip.serf.event_log.log import EventLog
-    from gossip.serf.snapshot import Snapshot
-    from gossip.swim.broadcast import TransmitQueue
-    from gossip.swim.detection.stall_clock import LocalClock
-    from gossip.swim.membership import Membership
-    from gossip.wire.address import Address
-    from gossip.wire.keyring import Keyring
+lazy from gossip.events import Emitted
+lazy from gossip.serf.event_log.log import EventLog
+lazy from gossip.serf.snapshot import Snapshot
+lazy from gossip.swim.broadcast import TransmitQueue
+lazy from gossip.swim.detection.stall_clock import LocalClock
+lazy from gossip.swim.membership import Membership
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.keyring import Keyring
 
 __all__ = ["Lifecycle", "SerfState"]
 

@@ -40,11 +40,9 @@ The statistics count ``survivor_searches``, and the announcements as ``survivor_
 `docs/reference/wire.md` also names them calls, to tell them from other uses of `Announce`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from math import floor, inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Hashable, Iterable
 
 from gossip.serf.tags import is_capable
 from gossip.swim.addresses.recipient_check import addressed_to
@@ -52,14 +50,10 @@ from gossip.swim.members import Status
 from gossip.wire.limits import U32_MAX
 from gossip.wire.messages import Dead, UserMessage
 from gossip.wire.pull import Announce
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable
-
-    from gossip.serf.event_log.series_heads import SeriesHeads
-    from gossip.serf.queries.outgoing import QueryManager
-    from gossip.swim.members import Record
-    from gossip.swim.membership import Membership
+lazy from gossip.serf.event_log.series_heads import SeriesHeads
+lazy from gossip.serf.queries.outgoing import QueryManager
+lazy from gossip.swim.members import Record
+lazy from gossip.swim.membership import Membership
 
 __all__ = ["Survivors"]
 

@@ -10,19 +10,14 @@ pulls. `WORKER_MARK` behind that says that it is a *worker*, for whose return no
 Decoders ignore both, and they are left out if the tags fill the meta.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from gossip.errors import ConfigError, WireError
 from gossip.wire.codec import unpack
 from gossip.wire.limits import META_MAX
 from gossip.wire.values import decode_tags, encode_tags
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = [
     "BACK_TAG",

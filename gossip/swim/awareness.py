@@ -10,8 +10,6 @@ Finding a dead machine does not raise the score, unless no other member is left 
 alone probes nobody, so its score stays up after a stall.
 """
 
-from __future__ import annotations
-
 __all__ = ["Awareness"]
 
 

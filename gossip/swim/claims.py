@@ -1,12 +1,8 @@
 """A claim to a member's name, as plain data. `gossip.swim.addresses.claims` has the rules."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["Claim"]
 
@@ -15,6 +11,6 @@ __all__ = ["Claim"]
 class Claim:
     """A process that wants a member's name. `expires_at` is local time."""
 
-    address: Address
+    address: "Address"
     same_id: bool
     expires_at: float

@@ -1,11 +1,9 @@
 """A change of a member's status and the evidence for it, as plain data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from enum import StrEnum, auto
 
-from gossip.wire.address import Address  # noqa: TC001 - serializers resolve the annotations
+lazy from gossip.wire.address import Address
 
 __all__ = ["Change", "Path", "Probe", "State", "Suspected", "Tcp", "Way"]
 
@@ -111,8 +109,8 @@ class Change:
     accused: tuple[str, ...] = ()
     mistakes: int = 0
     early: bool = False
-    announced: Address | None = None
-    sent_from: Address | None = None
+    announced: "Address | None" = None
+    sent_from: "Address | None" = None
     planned: bool = False
 
     @property

@@ -1,18 +1,12 @@
 """The member table and the precedence rule for membership messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from random import Random
 
 from gossip.wire.address import format_address
 from gossip.wire.messages import NodeState as Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from random import Random
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["MemberTable", "NodeInfo", "Record", "Status", "supersedes"]
 

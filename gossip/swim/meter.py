@@ -1,7 +1,5 @@
 """Counters and samples for metrics. The protocol never reads them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from operator import mul

@@ -3,16 +3,10 @@
 `gossip.swim.members.supersedes` decides which of two valid messages is newer.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from gossip.wire.address import is_usable
 from gossip.wire.limits import META_MAX
-
-if TYPE_CHECKING:
-    from gossip.swim.members import Record
-    from gossip.wire.messages import Alive, Dead, Suspect
+lazy from gossip.swim.members import Record
+lazy from gossip.wire.messages import Alive, Dead, Suspect
 
 __all__ = ["reject_accusation_reason", "reject_reason"]
 

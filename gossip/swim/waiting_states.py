@@ -15,18 +15,13 @@ A state waits for one probe timeout at most, so a dead member in it costs no mor
 order. Gossip and pulls do not wait, so an event can still overtake its sender.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.swim.evidence import Way
-    from gossip.swim.local import LocalState
-    from gossip.wire.address import Address
+lazy from gossip.swim.evidence import Way
+lazy from gossip.swim.local import LocalState
+lazy from gossip.wire.address import Address
 
 __all__ = ["WaitingStates"]
 
@@ -40,7 +35,7 @@ class _Wait:
 
     finish: Callable[[float], None]
     names: set[str]
-    origin: tuple[Way, Address | None]
+    origin: "tuple[Way, Address | None]"
     began_at: float
 
 

@@ -13,3 +13,8 @@ slow disk. It asks again after a failure, and once more at a stop. The event log
 `agent/local/files.py` schedule their own writes, because their callers wait for one particular
 change.
 """
+
+try:
+    import fcntl  # noqa: F401 - the first module here that Windows lacks
+except ModuleNotFoundError as error:
+    raise ImportError("gossip needs fcntl. Linux is supported; on Windows, use WSL 2") from error

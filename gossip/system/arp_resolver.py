@@ -6,19 +6,14 @@ to the member's gossip port, from a socket that we close at once. Firewalls pass
 program behind it sees nothing, because the handshake is never completed.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
 
 from gossip.system import netlink, vxlan
-
-if TYPE_CHECKING:
-    from gossip.system.zones import Zones
-    from gossip.wire.address import Address
+lazy from gossip.system.zones import Zones
+lazy from gossip.wire.address import Address
 
 __all__ = ["ArpResolver"]
 

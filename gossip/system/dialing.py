@@ -4,8 +4,6 @@ Both refuse the connection. A closed port answers with a reset and a firewall us
 message, which Linux puts in the socket's error queue. Elsewhere the cause stays unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -24,8 +24,6 @@ Ctrl-C, Python prints a harmless traceback from ``threading._shutdown``.
 A `ThreadPoolExecutor` takes no more work during the waits.
 """
 
-from __future__ import annotations
-
 import atexit
 import logging
 import os
@@ -34,12 +32,9 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.system.log_values import Value
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "EXIT_TIMEOUT",

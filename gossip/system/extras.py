@@ -4,8 +4,6 @@ The advice names the extra's own packages, never ``gossip-agent[extra]``. This p
 PyPI, so an installer could fetch a stranger's package of that name.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

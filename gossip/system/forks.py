@@ -15,19 +15,15 @@ each handler twice. `importing_start_method` recognizes these imports. `SyncClus
 the start under ``forkserver``, and `Cluster.start` warns of every member that starts nevertheless.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
 from functools import partial
 from inspect import currentframe
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from weakref import WeakSet
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from types import FrameType
+lazy from collections.abc import Iterable
+lazy from types import FrameType
 
 __all__ = ["NOT_INHERITED", "NOT_IN_MULTIPROCESSING", "importing_start_method"]
 

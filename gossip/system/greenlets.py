@@ -1,15 +1,11 @@
 """What the library needs if gevent has replaced threads by greenlets."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
-from typing import TYPE_CHECKING, override
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextvars import Context
+from typing import override
+lazy from collections.abc import Callable
+lazy from contextvars import Context
 
 __all__ = ["GreenletLoop", "threads_are_greenlets"]
 

@@ -4,16 +4,11 @@ Waking the loop costs more CPU than a small write. If a later job wakes it anywa
 callback can collect this result too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.system.writer import Job
+lazy from gossip.system.writer import Job
 
 __all__ = ["HeldResult"]
 

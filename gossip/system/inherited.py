@@ -4,16 +4,11 @@ Processes left behind by a check or handler become children of PID 1 and would r
 Programs that the agent started itself are skipped, because their own thread waits for them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Callable
+lazy import subprocess
+lazy from collections.abc import Callable
 
 __all__ = ["forget", "reap_inherited", "start_known"]
 

@@ -1,7 +1,5 @@
 """Formats the values in log lines."""
 
-from __future__ import annotations
-
 __all__ = ["Value"]
 
 

@@ -6,17 +6,13 @@ must never wait for a lock that a caller can hold. That rules out `concurrent.fu
 the loop's thread only releases.
 """
 
-from __future__ import annotations
-
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import asyncio
+lazy from collections.abc import Callable, Coroutine
 
 from gossip.errors import GossipError
 from gossip.system.tasks import start_task
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable, Coroutine
 
 __all__ = ["LoopCalls", "Wait", "call_soon"]
 

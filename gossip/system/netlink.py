@@ -4,15 +4,11 @@ No request here needs a privilege, but a sandbox may forbid the socket. Each the
 So does a malformed reply, which an emulated kernel may give.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from ipaddress import IPv4Address, IPv6Address
+from typing import Any, NamedTuple
+lazy from collections.abc import Iterator
+lazy from ipaddress import IPv4Address, IPv6Address
 
 __all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to", "unpack"]
 

@@ -8,15 +8,10 @@ replace a stored log with an empty one. The functions here raise `OSError` inste
 All of them block.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
+lazy from pathlib import Path
 
 __all__ = ["ABSENT", "exists", "is_file", "is_folder", "matching", "may_exist", "status_of"]
 

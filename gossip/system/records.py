@@ -1,7 +1,5 @@
 """Named tuples as JSON, and JSON as checksummed lines, for small files and messages."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from enum import Enum

@@ -1,24 +1,19 @@
 """Resolves seed host names to addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import encodings.idna  # noqa: F401 - a lookup would import it late, which fails without a descriptor
 import random
 import socket
 from contextlib import nullcontext
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.errors import ConfigError, GossipError
 from gossip.system.discovery.forms import Source, shown_seed, split_seed
 from gossip.system.tasks import start_task
 from gossip.wire.address import normal_ip, parse_seed
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["MAX_RESOLVED", "Lookup", "Resolver", "resolve"]
 

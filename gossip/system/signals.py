@@ -1,7 +1,5 @@
 """Recognizes the `SystemExit` of a signal handler, which is meant for the program."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from itertools import pairwise

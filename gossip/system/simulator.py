@@ -3,8 +3,6 @@
 The package ``simulations`` cannot be imported by its name: many projects have one of their own.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

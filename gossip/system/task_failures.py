@@ -5,8 +5,6 @@ failing has recovered once it has run for `MIN_RECOVERY`, and for twice as long 
 failure.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from dataclasses import dataclass
 

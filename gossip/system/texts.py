@@ -1,7 +1,5 @@
 """Decodes user-written text files, allowing byte-order marks, UTF-16 and any line endings."""
 
-from __future__ import annotations
-
 from json import detect_encoding
 
 __all__ = ["decode_text"]

@@ -5,16 +5,12 @@ other threads may still serve and ``atexit`` functions are yet to run. It also k
 for as long as a job hangs. `gossip.system.exits` has the limited wait that handlers get instead.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Any
+lazy from collections.abc import Callable
 
 __all__ = ["DaemonThreads"]
 

@@ -6,8 +6,6 @@ forwarding table maps that to 10.9.0.2, which the kernel must resolve too. While
 charges the packet to our socket.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from ipaddress import ip_address

@@ -5,14 +5,10 @@ advertise zones, which are only meaningful locally. We learn them from the bind 
 packets, connections and user input.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from gossip.wire.address import plain_ip
-
-if TYPE_CHECKING:
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["LINK_LOCAL", "Zones"]
 

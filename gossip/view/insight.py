@@ -1,23 +1,17 @@
 """What a member knows beyond the member list, for programs that explain or check a pool."""
 
-from __future__ import annotations
-
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from gossip.events import MemberStatus
 from gossip.serf.queries.views import Views
 from gossip.serf.tags import is_capable, is_our_kind
 from gossip.swim.suspicion import suspicion_bounds
 from gossip.view.view import PoolView
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from gossip.swim.claims import Claim
-    from gossip.swim.evidence import Change, Path, State
-    from gossip.swim.journal import Case
-    from gossip.swim.outbox import Refusal
+lazy from gossip.swim.claims import Claim
+lazy from gossip.swim.evidence import Change, Path, State
+lazy from gossip.swim.journal import Case
+lazy from gossip.swim.outbox import Refusal
 
 __all__ = ["PoolInsight"]
 

@@ -8,21 +8,15 @@ differences form a linked list. A reader holds the last link that it has applied
 once all have passed it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from gossip.events import MemberStatus
 from gossip.serf.tags import is_capable
 from gossip.swim.addresses.claims import ID_TAG
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from gossip.events import Member
-    from gossip.serf.status.members import MemberRegistry
+lazy from gossip.events import Member
+lazy from gossip.serf.status.members import MemberRegistry
 
 __all__ = ["Difference", "MemberIndex"]
 

@@ -1,22 +1,16 @@
 """Waits until a pool has enough live members with certain tags."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.errors import GossipError, MembersTimeoutError
 from gossip.events import MemberStatus
 from gossip.serf.state import Lifecycle
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from gossip.events import Member
-    from gossip.serf.node import Node
-    from gossip.view.member_index import MemberIndex
+lazy from gossip.events import Member
+lazy from gossip.serf.node import Node
+lazy from gossip.view.member_index import MemberIndex
 
 __all__ = ["MemberWaits"]
 

@@ -14,23 +14,17 @@ not, so it is judged by time. Signs up to the first state exchange are about an 
 This module does no I/O. It is outside the core, whose fields are part of every flight record.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.errors import WireError
 from gossip.events import DeclaredFailed
 from gossip.swim.members import Status
 from gossip.wire.messages import Dead
 from gossip.wire.serf import StateSync, decode_serf
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.serf.node import Node
-    from gossip.wire.messages import PushPull
+lazy from gossip.serf.node import Node
+lazy from gossip.wire.messages import PushPull
 
 __all__ = ["OwnFailures"]
 

@@ -13,24 +13,18 @@ up to 8 KiB per selected member.
 With many keys, the members' shares differ from the mean by about 3%.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, insort
 from functools import cache
 from hashlib import blake2b
-from typing import TYPE_CHECKING
 from zlib import crc32
+lazy from collections import Counter
+lazy from collections.abc import Mapping
 
 from gossip.arguments import checked_tags
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Mapping
-
-    from gossip.events import Member
-    from gossip.serf.status.members import MemberRegistry
+lazy from gossip.events import Member
+lazy from gossip.serf.status.members import MemberRegistry
 
 __all__ = ["Owners"]
 

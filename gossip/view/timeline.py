@@ -13,18 +13,15 @@ A suspension also moves the entries of the failure table back, because the core 
 sends their ages; see `Node.note_suspension`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from math import inf
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from gossip.serf.node import Node
-    from gossip.serf.status.failure_table import Entry
-    from gossip.swim.evidence import Change
-    from gossip.system.machine import Machine
+lazy from gossip.serf.node import Node
+lazy from gossip.serf.status.failure_table import Entry
+lazy from gossip.swim.evidence import Change
+lazy from gossip.system.machine import Machine
 
 __all__ = ["Timeline"]
 

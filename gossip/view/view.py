@@ -1,11 +1,10 @@
 """Read access to a pool's state, and waiting for changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cached_property
 from operator import index
-from typing import TYPE_CHECKING, Any, overload
+from typing import Any, overload
+lazy from collections.abc import Callable, Mapping
 
 from gossip.delivery.argument_warnings import warn_if_silent
 from gossip.delivery.event_feed import EventFeed, LogSubscription
@@ -23,18 +22,14 @@ from gossip.telemetry import Telemetry, collect
 from gossip.view.own_failures import OwnFailures
 from gossip.wire.address import join_host_port
 from gossip.wire.serf import LeaveIntent
+lazy from gossip.config import Config
+lazy from gossip.events import Event, EventsMissed, Member, OptInEvent, UserEvent
+lazy from gossip.serf.coordinates import Coordinate
+lazy from gossip.serf.node import Node
+lazy from gossip.swim.evidence import Change, Path
 lazy from gossip.view.owners import Owners
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from gossip.config import Config
-    from gossip.events import Event, EventsMissed, Member, OptInEvent, UserEvent
-    from gossip.serf.coordinates import Coordinate
-    from gossip.serf.node import Node
-    from gossip.swim.evidence import Change, Path
-    from gossip.view.timeline import Timeline
-    from gossip.wire.address import Address
+lazy from gossip.view.timeline import Timeline
+lazy from gossip.wire.address import Address
 
 __all__ = ["UDP_UNREACHABLE", "PoolView"]
 

@@ -4,8 +4,6 @@ The wire carries 4 or 16 bytes. Members compare and forward them verbatim, so st
 never normalized. Text is for display, sockets and the application.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address

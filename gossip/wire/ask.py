@@ -13,8 +13,6 @@ the connection. Each later message repeats the session, and requests have rising
 recorded message cannot be used again. They travel in `gossip.wire.frames`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

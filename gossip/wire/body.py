@@ -4,9 +4,8 @@ A message is a type byte and a map. Node records and user state follow in a push
 payload in a user message. Each piece is parsed once, and only the result is kept.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Callable
 
 from gossip.errors import WireError
 from gossip.wire.codec import FieldError, Fields, MapStream, boolean, name, uint
@@ -27,9 +26,6 @@ from gossip.wire.messages import (
     ping_from,
 )
 from gossip.wire.push_pull import PushPull, push_pull_node_from
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["BodyReader"]
 

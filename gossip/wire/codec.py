@@ -9,8 +9,6 @@ The field readers take a decoded map and a key. They run for every packet, hence
 checks (`bool` is not an integer here) and the shared `Packer`.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

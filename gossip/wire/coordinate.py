@@ -1,7 +1,5 @@
 """The network coordinate type, kept apart from its encoding so that it loads without msgpack."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["Coordinate"]

@@ -13,11 +13,10 @@ a body. On a stream, user data that is not Serf's has ``bytes``, and the reason 
 Keys of the encryption queries are shown as they are: this is a debugging tool.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from collections.abc import Iterable
 
 from gossip.errors import WireError
 from gossip.wire.ask import AskAnswer, AskRequest
@@ -40,11 +39,7 @@ from gossip.wire.values import (
     decode_filter,
     decode_tags,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.wire.messages import Message
+lazy from gossip.wire.messages import Message
 
 __all__ = ["BINARY_FIELDS", "describe_packet", "describe_stream"]
 

@@ -4,17 +4,13 @@ A frame is an ordinary user message on a stream. It is never compressed, and its
 bytes, so its first `HEAD_SIZE` bytes tell where it ends.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gossip.errors import WireError
 from gossip.wire.limits import FRAME_MAX
 from gossip.wire.messages import MessageType
 from gossip.wire.serf import SerfMessage, decode_serf
-
-if TYPE_CHECKING:
-    from gossip.wire.stream import StreamCodec
+lazy from gossip.wire.stream import StreamCodec
 
 __all__ = ["HEAD_SIZE", "decode_frame", "encode_frame", "frame_size"]
 

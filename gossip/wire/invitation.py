@@ -3,8 +3,6 @@
 The line holds the pool's gossip key, so no message may quote it.
 """
 
-from __future__ import annotations
-
 import re
 
 from gossip.errors import ConfigError

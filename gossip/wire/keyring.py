@@ -5,20 +5,16 @@ bytes first. Every key of the ring decrypts, the primary one encrypts. ``cryptog
 when the first key is installed: a node without encryption saves its memory and start-up time.
 """
 
-from __future__ import annotations
-
 import binascii
 from base64 import b64decode, b64encode
 from hashlib import sha256
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable
+
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from gossip.errors import GossipError, WireError
 from gossip.wire.limits import KEY_SIZES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 __all__ = [
     "KeyInUseError",

@@ -5,8 +5,6 @@ Exceeding one raises a `WireError` that names it. Nothing is allocated from a de
 ones, with the reason.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 __all__ = [

@@ -5,8 +5,6 @@ Go's ``compress/lzw``. It is the most expensive step in handling a packet,
 so outgoing compression is optional.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from gossip.errors import WireError

@@ -5,11 +5,10 @@ alphabetical order, empty bytes as nil. Decoding is lenient as Go's decoder is; 
 `Message` is the union of all of them, to `match` on.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Callable
 
 from gossip.errors import WireError
 from gossip.wire.codec import (
@@ -28,9 +27,6 @@ from gossip.wire.codec import (
     u64,
 )
 from gossip.wire.push_pull import NodeState, PushPull, PushPullNode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "Ack",

@@ -8,11 +8,10 @@ Label, encryption and checksum each appear at most once, in that order. Compress
 layers may nest to a limited depth.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from zlib import crc32
+lazy from collections.abc import Callable, Sequence
 
 from gossip.errors import ConfigError, LimitError, WireError
 from gossip.wire.codec import FieldError, decode_fields, pack, raw, u8
@@ -27,9 +26,6 @@ from gossip.wire.limits import (
 )
 from gossip.wire.lzw import compress, decompress
 from gossip.wire.messages import MessageType, field_error
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 __all__ = ["LayerSettings", "PacketCodec", "Secret", "is_probe_traffic", "split_label"]
 

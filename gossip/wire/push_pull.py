@@ -1,7 +1,5 @@
 """The body of a push/pull: every member that the sender knows, and the state of the layer above."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 

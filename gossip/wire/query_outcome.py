@@ -7,8 +7,6 @@ hold everything, so no text of a handler leaves the machine:
     bit 6: `QueryFlag.OUTCOME`    bits 8-15: state    bits 16-24: exit status + 256, or 0
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple
 

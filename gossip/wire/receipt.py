@@ -1,7 +1,5 @@
 """The datagrams with which a sender asks what became of an event: Serf type 64, kinds 3 and 4."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import StrEnum

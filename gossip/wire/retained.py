@@ -4,8 +4,6 @@ The message is both the payload and the answer of the call `RETAINED_QUERY`. The
 stored as JSON, so do not rename a field or change its default. See `gossip.retained`.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

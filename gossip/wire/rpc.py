@@ -9,16 +9,12 @@ pipelined. Answers and records carry the ``Seq`` of their request. A body follow
 error, except for `AUTH_REQUIRED`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from collections.abc import Mapping
 
 from gossip.errors import WireError
 from gossip.wire.codec import FieldError, Fields, MapStream, pack_current, text, u64
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = [
     "ANSWERS_WITH_BODY",

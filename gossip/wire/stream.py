@@ -19,8 +19,6 @@ States of a reader::
                                       +--> BODY --> DONE
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

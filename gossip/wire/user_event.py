@@ -4,8 +4,6 @@ The stamp is the key ``G``: ``[series, seq, milliseconds since 1970, origin]``. 
 forward it with a gossiped event, but strip it from their push/pulls.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Values that travel as bytes inside a field: tags in a meta, filters of a query, coordinates."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from math import isfinite

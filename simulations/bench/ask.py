@@ -4,8 +4,6 @@ One child process echoes payloads in both ways, and this process calls it over k
 loopback. The two take turns, so that other load on the machine affects both.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -15,7 +13,7 @@ import tempfile
 import time
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Sequence
 
 from aiohttp import ClientSession, web
 
@@ -25,9 +23,6 @@ from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
 
 HOST = "127.0.0.1"
 CASES = ((100, 1), (100, 32), (1 << 20, 1))

@@ -6,8 +6,6 @@ core, so the server's CPU time during one ping is reported too. The limit of con
 is lifted. Progress goes to standard error and results to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os
@@ -18,7 +16,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Group, Quantity, Samples
@@ -31,12 +29,8 @@ from simulations.bench.report import Report
 from simulations.bench.served import Catalog, add_systems, served
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.bench.load import Answer, Client
-    from simulations.bench.served import Served
+lazy from simulations.bench.load import Answer, Client
+lazy from simulations.bench.served import Served
 
 WITHIN = 120.0
 """Seconds for one step."""

@@ -8,8 +8,6 @@ Only the agent keeps state, so the growth of this process is the agent's. It has
 HTTP or DNS, and the relay refuses TCP.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -22,8 +20,9 @@ from ipaddress import IPv4Address
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, encode_event
 from gossip.serf.tags import encode_own_tags
@@ -38,9 +37,6 @@ from simulations.selftest.incidents.fleet import Fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
 
 __all__ = ["AGENT", "churning", "main"]
 

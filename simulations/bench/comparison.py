@@ -1,21 +1,17 @@
 """Run a comparison with genuine peers as a command."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from argparse import Namespace
+lazy from collections.abc import Callable, Coroutine
 
 from simulations.bench.figure import Quantity, Verdict
 from simulations.bench.library_member import new_loop
 from simulations.bench.report import Report, number
 from simulations.peers import find_peer
 from simulations.reports.tables import markdown_table
-
-if TYPE_CHECKING:
-    from argparse import Namespace
-    from collections.abc import Callable, Coroutine
 
 __all__ = ["FORMATS", "print_report", "run_comparison"]
 

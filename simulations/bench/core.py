@@ -4,13 +4,12 @@ Run ``python -m simulations.bench.core``; ``--help`` lists the options. Nothing 
 their packets to one another under virtual time.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 from gossip.config import Config
 from gossip.serf.node import Node
@@ -22,11 +21,7 @@ from gossip.wire.stream import StreamCodec
 from simulations.bench.timing import Case, main
 from simulations.bench.wire import COORDINATE, META, VERSIONS
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 START = 1000.0
 PORT = 7946

@@ -4,8 +4,6 @@ Each system is one server and one client, at default settings. The CPU time is t
 alternate between the systems. Progress goes to standard error and results to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -16,7 +14,8 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import AsyncIterator, Iterator, Sequence
 
 import asyncio_dgram
 import dns.message
@@ -33,9 +32,6 @@ from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Sequence
 
 IN_FLIGHT = 8
 """Queries that wait for their answer at one time."""

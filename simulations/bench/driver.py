@@ -4,8 +4,6 @@ A thread sends pings and full packets of new or duplicate user events to a real 
 fast as the node responds. The reported CPU time is that of the node's process.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -18,7 +16,8 @@ import tempfile
 import time
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from gossip.wire.messages import Ping, UserMessage
 from gossip.wire.packet import PacketCodec
@@ -28,9 +27,6 @@ from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.usage import cpu_seconds, memory
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 NAME = "driven"
 IN_FLIGHT = 32

@@ -4,17 +4,12 @@ Our agent runs beside genuine Serf and the previous release. The method and most
 are those of `simulations.bench.peers`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.delivery import LOG_SIZE, MISSED, figures
 from simulations.bench.peers import parse_with, run
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 EXAMPLES = """examples:
   python -m simulations.bench.events                                   everything

@@ -1,15 +1,10 @@
 """Benchmark definitions: named quantities and their goals relative to Serf or Consul."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from simulations.bench.lab import Lab
+lazy from simulations.bench.lab import Lab
 
 __all__ = ["Figure", "Goal", "Group", "Quantity", "Samples", "Verdict"]
 
@@ -84,7 +79,7 @@ class Group:
 class Figure(Group):
     """A measurement on pools of one system."""
 
-    measure: Callable[[Lab, str], Awaitable[Samples]]
+    measure: "Callable[[Lab, str], Awaitable[Samples]]"
     machines: bool = False
     """Whether it needs a network namespace for each agent. It then runs only on request."""
     together: bool = False

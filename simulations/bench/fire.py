@@ -6,21 +6,16 @@ builds on a busy machine, count the instructions of a short and a long run, and 
     PYTHONHASHSEED=0 valgrind --tool=cachegrind --cache-sim=no python -P fire.py -fires 200
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc
 import sys
 import time
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip import Cluster, Config, UserEvent
 from simulations.virtual import VirtualLoop
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 SETTLE = 10.0
 """Virtual seconds in which the news of the joins, or the last event, reaches every member."""

@@ -8,8 +8,6 @@ A process that has waited for a disk finds its caches cold, so the figures depen
 ``TMPDIR=/dev/shm`` shows the cost of the code alone.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys
@@ -17,7 +15,9 @@ from collections import defaultdict
 from contextlib import AsyncExitStack
 from itertools import repeat
 from statistics import median
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Sequence
+lazy from pathlib import Path
 
 from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.load import connected, encode, load
@@ -28,10 +28,6 @@ from simulations.local.scratch import ScratchFolder
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.reports.tables import markdown_table
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
 
 CLIENTS = (1, 32)
 TURNS = 3

@@ -1,12 +1,10 @@
 """``python -m simulations.bench.floors``: what aiohttp and etcd cost without the agent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
 from itertools import repeat
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from aiohttp.web_response import Response
 from aiohttp.web_server import Server
@@ -17,9 +15,6 @@ from simulations.local.scratch import ScratchFolder
 from simulations.local.usage import cpu_seconds
 from simulations.peers.etcd import EtcdCluster
 from simulations.reports.tables import markdown_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _ETCD = {"put": {"key": "a2V5", "value": "x" * 136}, "range": {"key": "a2V5"}}
 

@@ -6,8 +6,6 @@ Requests per CPU second estimate the throughput of a dedicated core. Progress go
 and results to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -20,7 +18,7 @@ import time
 from dataclasses import dataclass
 from itertools import cycle, islice, repeat
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
@@ -31,9 +29,6 @@ from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.bench.served import WRITERS, Catalog, Served, add_systems, cores, served
 from simulations.local.ports import Ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 EVENTS = 300
 """Events fired before measuring, enough to fill the event list."""

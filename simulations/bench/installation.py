@@ -1,23 +1,18 @@
 """Equal conditions for our agent and another release: compiled bytecode and one event loop."""
 
-from __future__ import annotations
-
 import compileall
 import contextlib
 import os
 import shutil
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING
 from unittest import mock
+lazy import argparse
+lazy from collections.abc import Iterator, Sequence
 
 import gossip
 from simulations.bench.participant import LIBRARY_MEMBER, RELEASE, RELEASE_NODE
 from simulations.peers.release import LAST_RELEASE, release_command
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator, Sequence
 
 __all__ = ["ROOT", "add_installation_options", "installed"]
 

@@ -1,7 +1,5 @@
 """The benchmark environment: new pools of one or two kinds of agent, and traffic counters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -10,7 +8,7 @@ import tempfile
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 
 from simulations.bench.news import Kind
 from simulations.bench.participant import (
@@ -28,12 +26,8 @@ from simulations.bench.participant import (
 from simulations.local.agent import DEFAULT_COMMAND
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-
-    from simulations.bench.traffic import Traffic, TrafficCounter
-    from simulations.cluster.network.machines import Machine, Router
+lazy from simulations.bench.traffic import Traffic, TrafficCounter
+lazy from simulations.cluster.network.machines import Machine, Router
 
 __all__ = ["Lab", "Pool"]
 
@@ -54,7 +48,7 @@ class Lab:
     """The number of repetitions of a one-off measurement."""
     say: Callable[[str], None]
     """Reports progress."""
-    traffic: TrafficCounter | None
+    traffic: "TrafficCounter | None"
     """The packet counter. None without a private network namespace."""
     payload: bytes = b"x" * 30
     """The event payload. With a nine-letter name, a Serf message is about 72 bytes."""
@@ -68,7 +62,7 @@ class Lab:
     """Whether our agent and that release run as `RpcParticipant`, without `arguments`."""
     serf_format: bool = True
     """Whether our agent and that release fire in Serf's format, or else in Consul's."""
-    router: Router | None = None
+    router: "Router | None" = None
     """Connects machines. None unless a figure needs them."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:

@@ -3,8 +3,6 @@
 These agents are forks. `simulations.bench.peers` measures agents that are separate programs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -15,7 +13,7 @@ import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import fmean
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
@@ -33,9 +31,6 @@ from simulations.local.python import python_module
 from simulations.local.usage import cpu_seconds, memory
 from simulations.local.wait import eventually
 from simulations.plans.plan import Plan
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 SECOND = Goal(1.0, against=None)
 LAUNCH = Group(

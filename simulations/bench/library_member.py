@@ -6,8 +6,6 @@ JSON lines, ``[monotonic seconds, kind, name]``, in at most one write per 20 ms.
 when standard input closes.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -16,7 +14,7 @@ import sys
 import time
 from collections import deque
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Sequence
 
 from gossip import (
     Cluster,
@@ -29,9 +27,6 @@ from gossip import (
     UserEvent,
 )
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
 
 FLUSH_AFTER = 0.02
 AT_ONCE = 64

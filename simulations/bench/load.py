@@ -4,21 +4,17 @@ A client library would use more CPU than the servers under test. These clients o
 each response and record the time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import time
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TYPE_CHECKING, cast
+from typing import cast
+lazy import ssl
+lazy from collections.abc import AsyncIterator, Callable, Sequence
 
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import AsyncIterator, Callable, Sequence
 
 __all__ = [
     "Answer",

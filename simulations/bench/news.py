@@ -5,16 +5,11 @@ delays member events by 1 to 3 s. Log lines are timestamped when read from the p
 member timestamps its own lines. Nothing is polled.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+lazy from collections.abc import Callable, Iterable
 
 __all__ = ["Kind", "News", "NewsFeed", "json_news", "log_news"]
 

@@ -1,15 +1,10 @@
 """Command-line helpers for the benchmarks."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
+lazy import argparse
+lazy from collections.abc import Collection, Mapping, Sequence
 
 from simulations.bench.comparison import FORMATS
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Collection, Mapping, Sequence
 
 __all__ = ["chosen", "parse_comparison"]
 

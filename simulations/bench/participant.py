@@ -1,13 +1,12 @@
 """A common interface to every kind of agent under test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from abc import ABC, abstractmethod
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 from gossip.wire.user_event import CONSUL_PREFIX
 from simulations.bench.news import Kind, News, NewsFeed, json_news, log_news
@@ -19,14 +18,9 @@ from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
 from simulations.peers.rpc import SerfRpc
 from simulations.peers.serf import SerfAgent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from simulations.cluster.network.machines import Machine
-    from simulations.local.ports import Ports
-    from simulations.peers.rpc import Record
+lazy from simulations.cluster.network.machines import Machine
+lazy from simulations.local.ports import Ports
+lazy from simulations.peers.rpc import Record
 
 __all__ = ["LIBRARY_MEMBER", "OBSERVED", "RELEASE", "RELEASE_NODE", "SYSTEMS", "Participant"]
 

@@ -5,8 +5,6 @@ Compare the ratios, since absolute values depend on the machine. Progress goes t
 results to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -14,7 +12,7 @@ import os
 import platform
 import sys
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from simulations.bench.comparison import print_report
 from simulations.bench.figures import FIGURES
@@ -27,11 +25,7 @@ from simulations.bench.traffic import TrafficCounter
 from simulations.cluster.network.machines import Router
 from simulations.local.namespace import isolate
 from simulations.peers import find_peer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.bench.figure import Figure
+lazy from simulations.bench.figure import Figure
 
 EXAMPLES = """examples:
   python -m simulations.bench.peers -n 10                            everything, against Serf

@@ -1,21 +1,16 @@
 """Pings an agent's gossip port from a process of its own, which a load generator cannot delay."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import signal
 import socket
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from multiprocessing.connection import Connection
 
 from gossip.wire.messages import Ping
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from multiprocessing.connection import Connection
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = ["Pauses", "Pinger"]
 

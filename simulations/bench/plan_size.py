@@ -4,8 +4,6 @@ It runs the real command once for each size, with all invariants of a pool that 
 node is killed. The figures are those of the whole process, including Python's start.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -13,13 +11,11 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Sequence
 
 from simulations.bench.options import parse_comparison
 from simulations.local.python import python_module
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["PLAN", "SECONDS", "SIZES", "cost", "main"]
 

@@ -1,20 +1,15 @@
 """The table and the JSON of a comparison."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from simulations.bench.figures import FIGURES
 from simulations.bench.participant import RELEASE, RELEASE_NODE
 from simulations.reports.tables import text_table
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from simulations.bench.figure import Goal, Group, Quantity, Samples
+lazy from simulations.bench.figure import Goal, Group, Quantity, Samples
 
 __all__ = ["Report"]
 

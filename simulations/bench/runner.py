@@ -4,19 +4,15 @@ Each node has a program that prints a line every second. Steps of all kinds foll
 expectations run all the time. The plan has a partition, so it needs network namespaces.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from simulations.bench.figure import Goal
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.results.live import live_table
 from simulations.plans.plan import Plan, PlanError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 PROGRAM = ["sh", "-c", "while echo working; do sleep 1; done"]
 SECONDS = 30

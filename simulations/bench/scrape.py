@@ -4,8 +4,6 @@ A real server is told of many members, all at one silent socket, and of 64 event
 without a pause during each scrape. The slowest ack is an upper bound on how long the loop was held.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import select

@@ -1,7 +1,5 @@
 """``python -m simulations.bench.seeds``: the CPU time of a test with 50 seeds. It needs pytest."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

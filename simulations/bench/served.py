@@ -1,7 +1,5 @@
 """Servers for the HTTP benchmark. Each runs on one core and leads a one-member datacenter."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -9,7 +7,9 @@ import os
 import ssl
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy import argparse
+lazy from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+lazy from pathlib import Path
 
 from simulations.bench.installation import add_installation_options
 from simulations.bench.load import Client, LoadError, Timing, connected, encode, load
@@ -19,13 +19,7 @@ from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 __all__ = ["SYSTEMS", "WRITERS", "Catalog", "Served", "add_systems", "cores", "served"]
 

@@ -4,8 +4,6 @@ Every round starts new datacenters and ends by killing their leaders. All proces
 Cases alternate between the systems, so background load affects both equally.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools
@@ -13,7 +11,7 @@ import os
 import sys
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity
@@ -22,9 +20,6 @@ from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS
 from simulations.bench.trio import consul_trio, our_trio
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 EXAMPLES = """examples:
   python -m simulations.bench.servers                     everything, about three minutes

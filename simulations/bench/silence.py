@@ -4,15 +4,14 @@ It compares `Config.silence_grace` with the baseline ``lifeguard``. Each run has
 LAN defaults, no packet loss, and one death. Its seed is its number, so the figures repeat exactly.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics
 import sys
 from math import ceil
 from random import Random
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from collections.abc import Iterator, Sequence
 
 from gossip.config import Config
 from gossip.events import MemberFailed
@@ -22,9 +21,6 @@ from simulations.experiments.scenarios.support.recorder import Recorder
 from simulations.plans.protocols import OURS, PROTOCOLS
 from simulations.world.shared import SharedWorld, rare_collections
 from simulations.world.switches import without
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 __all__ = ["DEATHS", "main", "time_to_announce"]
 

@@ -5,8 +5,6 @@ fire 200 events at one of them. This checkout and the one in the folder OTHER ta
 status is 1 if the median here is over half a second longer, for the fires or until the last run.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -1,17 +1,12 @@
 """The timing harness of the microbenchmarks."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import platform
 import sys
 from dataclasses import asdict, dataclass
 from time import perf_counter_ns
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+lazy from collections.abc import Callable, Iterable, Sequence
 
 __all__ = ["Case", "Result", "main", "measure", "run"]
 

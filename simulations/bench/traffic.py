@@ -1,17 +1,13 @@
 """Count gossip packets and bytes on loopback, including IP headers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 import struct
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Self
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from typing import Self
+lazy from collections.abc import Iterable
 
 __all__ = ["Traffic", "TrafficCounter"]
 

@@ -1,12 +1,11 @@
 """A datacenter of three servers, ours on etcd or Consul's, and measurements on it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Sequence
+lazy from pathlib import Path
 
 from simulations.bench.lab import share
 from simulations.bench.load import connected, encode, load
@@ -15,14 +14,9 @@ from simulations.local.ports import Ports
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
-    from pathlib import Path
-
-    from simulations.bench.figure import Samples
-    from simulations.local.agent import LocalAgent
-    from simulations.peers.etcd import EtcdCluster
+lazy from simulations.bench.figure import Samples
+lazy from simulations.local.agent import LocalAgent
+lazy from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["Trio", "consul_trio", "our_trio"]
 

@@ -3,13 +3,11 @@
 Run ``python -m simulations.bench.wire``; ``--help`` lists the options.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from gossip.wire.coordinate import Coordinate
 from gossip.wire.keyring import Keyring
@@ -37,12 +35,8 @@ from gossip.wire.serf import (
 from gossip.wire.stream import StreamCodec, StreamReader
 from gossip.wire.values import encode_coordinate, encode_tags
 from simulations.bench.timing import Case, main
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from gossip.wire.messages import Message
-    from gossip.wire.serf import SerfMessage
+lazy from gossip.wire.messages import Message
+lazy from gossip.wire.serf import SerfMessage
 
 ADDR = b"\x0a\x00\x00\x01"
 VERSIONS = bytes((1, 5, 2, 2, 5, 5))

@@ -3,17 +3,12 @@
 A correct pool meets these bounds with overwhelming probability. Each run reports the actual times.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import ceil, log2
-from typing import TYPE_CHECKING
 
 from gossip.swim.push_pull import push_pull_scale
 from gossip.swim.suspicion import suspicion_bounds
-
-if TYPE_CHECKING:
-    from gossip.config import Config
+lazy from gossip.config import Config
 
 __all__ = ["Bounds"]
 

@@ -1,16 +1,11 @@
 """Adds bursts, receipts and large events to a plan, and small logs and members without a log."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from simulations.plans.plan import Step
 from simulations.world.handlers import HANDLED_EVENT
-
-if TYPE_CHECKING:
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["with_bursts"]
 

@@ -5,14 +5,13 @@
 The seed and the duration determine a run completely, so they are enough to replay a failure.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter
 from dataclasses import dataclass, field
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Sequence
 
 from simulations.campaign.bursts import with_bursts
 from simulations.campaign.calm import Accuracy, Calm
@@ -32,11 +31,7 @@ from simulations.world.switches import without
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.world.watch import Checker
+lazy from simulations.world.watch import Checker
 
 __all__ = [
     "COMPLETE_MINUTES",

@@ -4,26 +4,20 @@ Agreement alone would also hold if everybody forgot a failure, or if everybody t
 more member is killed, and followed through a restart, a join, and a force-leave during an absence.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from random import Random
 
 from gossip.events import MemberFailed, MemberStatus, OldFailure
 from simulations.campaign.checkers.departure import Departure
 from simulations.plans.plan import Step
+lazy from simulations.campaign.bounds import Bounds
+lazy from simulations.campaign.faults import Faults
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
-
-    from simulations.campaign.bounds import Bounds
-    from simulations.campaign.faults import Faults
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
-
-    Reach = Callable[[str, float, Callable[[], bool], str], bool]
+type Reach = Callable[[str, float, Callable[[], bool], str], bool]
 
 __all__ = ["FailedMembers"]
 

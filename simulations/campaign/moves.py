@@ -1,16 +1,11 @@
 """Members that move: they restart at a new address and keep their node ID."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from gossip.swim.addresses.claims import ID_TAG
 from simulations.plans.plan import Step
-
-if TYPE_CHECKING:
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["NODE_ID", "with_moves"]
 

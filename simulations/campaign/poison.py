@@ -1,19 +1,13 @@
 """A poisoned member: it holds a valid key and sends messages that are well-formed and absurd."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from random import Random
 
 from gossip.wire.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, UserMessage
 from gossip.wire.serf import JoinIntent, LeaveIntent, Query, QueryResponse, Relay, UserEvent
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from gossip.wire.messages import Message
-    from gossip.wire.serf import SerfMessage
-    from simulations.world.host import Host
-    from simulations.world.world import World
+lazy from gossip.wire.messages import Message
+lazy from gossip.wire.serf import SerfMessage
+lazy from simulations.world.host import Host
+lazy from simulations.world.world import World
 
 __all__ = ["Poisoner"]
 

@@ -1,15 +1,10 @@
 """Members that miss another's end, and come back after the pool has reaped its record."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from simulations.plans.plan import Step
-
-if TYPE_CHECKING:
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["with_sleeper"]
 

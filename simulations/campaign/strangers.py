@@ -1,16 +1,12 @@
 """The fault ``reuse_address``: a node of another pool takes over a member's address."""
 
-from __future__ import annotations
-
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from simulations.plans.plan import Step
-
-if TYPE_CHECKING:
-    from gossip.wire.keyring import Keyring
-    from simulations.world.host import Host
-    from simulations.world.world import World
+lazy from gossip.wire.keyring import Keyring
+lazy from simulations.world.host import Host
+lazy from simulations.world.world import World
 
 __all__ = ["reuse_address", "reuse_steps"]
 

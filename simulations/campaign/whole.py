@@ -3,16 +3,10 @@
 Whole means that no part of the pool is cut off from the rest. L8 checks that every view follows.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from gossip.events import MemberStatus
 from gossip.serf.state import Lifecycle
-
-if TYPE_CHECKING:
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
 __all__ = ["BecomesWhole"]
 

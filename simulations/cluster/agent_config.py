@@ -5,22 +5,17 @@ new setting of the agent is refused until it is added there. What the scripts of
 do is up to their author, as with a plan's commands.
 """
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
+lazy from collections.abc import Iterator
 
 from gossip.errors import ConfigError
 from simulations.plans.steps import PlanError, suggestion
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["ALLOWED", "copy_agent_config", "read_agent_config"]
 

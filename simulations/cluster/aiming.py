@@ -5,20 +5,15 @@ as much later as the command took. Other steps keep their times, with a warning 
 begins first. No answer, or an unknown node in one, fails the plan even with ``allow_no_effect``.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from simulations.cluster.node_commands import TRY_WITHIN
 from simulations.reports.text import shortened
-
-if TYPE_CHECKING:
-    from simulations.cluster.host import Host
-    from simulations.cluster.node_commands import NodeCommands
-    from simulations.cluster.pool import Pool
-    from simulations.plans.plan import Step
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.node_commands import NodeCommands
+lazy from simulations.cluster.pool import Pool
+lazy from simulations.plans.plan import Step
 
 __all__ = ["AimError", "Aiming"]
 

@@ -4,8 +4,6 @@ Nothing here refuses a plan beforehand: swap, quotas and other work make that a 
 needs evidence from the failed start, and the original error stays in the message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -16,13 +14,10 @@ import signal
 import time
 from pathlib import Path
 from statistics import fmean
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Mapping, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping, Sequence
-
-    from simulations.cluster.host import Host
-    from simulations.local.process import Process
+lazy from simulations.cluster.host import Host
+lazy from simulations.local.process import Process
 
 __all__ = ["explaining_shortage", "offer_to_oom_killer"]
 

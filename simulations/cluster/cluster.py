@@ -1,25 +1,20 @@
 """A cluster of agent processes on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Iterable, Sequence
+lazy from types import TracebackType
 
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.local.walls import system_obstacle
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from types import TracebackType
-
-    from simulations.local.walls import Walls
-    from simulations.peers.etcd import EtcdCluster
+lazy from simulations.local.walls import Walls
+lazy from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["LocalCluster", "all_see", "leader_of"]
 

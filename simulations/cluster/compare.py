@@ -4,22 +4,16 @@ The exit status depends only on the delays at the nodes that ran to the end. If 
 the delays at all nodes, the report shows both.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.results.comparison import Comparison
 from simulations.cluster.results.record import ONE_WAY
 from simulations.cluster.virtual import run_virtual
 from simulations.cluster.virtual_limits import check_virtual
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.cluster.results.live import Row
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.live import Row
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["compare_with_virtual"]
 

@@ -4,19 +4,14 @@ An event that has to open the connection between the servers takes one more roun
 the plan is encrypted.
 """
 
-from __future__ import annotations
-
 import uuid
-from typing import TYPE_CHECKING
 
 from simulations.cluster.firing import fire_path, further_parts
 from simulations.cluster.results.datacenters import Crossing
-
-if TYPE_CHECKING:
-    from simulations.cluster.host import Host
-    from simulations.cluster.observe import Observer
-    from simulations.cluster.results.datacenters import DatacentersRecord
-    from simulations.plans.plan import Step
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.observe import Observer
+lazy from simulations.cluster.results.datacenters import DatacentersRecord
+lazy from simulations.plans.plan import Step
 
 __all__ = ["fire_across"]
 

@@ -1,17 +1,12 @@
 """Several datacenters on this machine, each a cluster of its own, joined by their servers."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from pathlib import Path
+lazy from types import TracebackType
 
 from simulations.cluster.cluster import LocalCluster, all_see
-
-if TYPE_CHECKING:
-    from pathlib import Path
-    from types import TracebackType
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = ["LocalDatacenters"]
 

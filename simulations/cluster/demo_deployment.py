@@ -3,8 +3,6 @@
 The hints of that demo also get the name of the ``gossip`` command here.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

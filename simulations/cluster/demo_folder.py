@@ -1,21 +1,16 @@
 """The folder for the demo's data and logs. It may also hold the user's files, or a running demo."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
 import re
 import shutil
 import sys
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
+lazy from pathlib import Path
 
 from gossip.system.paths import is_file, is_folder, may_exist
 from simulations.local.scratch import ScratchFolder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
 
 __all__ = ["demo_folder"]
 

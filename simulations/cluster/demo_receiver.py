@@ -4,21 +4,15 @@ Agents learn of it by a reload, once the cluster has been shown. With ``-notify`
 server and each agent's client would nearly double the CPU time of the start.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Sequence
+lazy from pathlib import Path
 
 from simulations.cluster.screen import clock
 from simulations.local.agent import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
-    from pathlib import Path
-
-    from simulations.cluster.cluster import LocalCluster
-    from simulations.cluster.screen import Screen
+lazy from simulations.cluster.cluster import LocalCluster
+lazy from simulations.cluster.screen import Screen
 
 __all__ = ["prepare_receiver", "printing_receiver"]
 

@@ -6,24 +6,18 @@ A program that a ``disk_full`` names has its folder in memory for the whole run,
 GiB. As on a real disk, it can still write into space that it has allocated before.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
 import threading
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from simulations.cluster.results.power_cuts import MOST_CHANGES, CutFolder
 from simulations.local.folder_sizes import FolderSizes
 from simulations.local.mounts import mount_memory
 from simulations.local.power_disk import PowerDisk
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["PROGRAM_FOLDER", "Disks"]
 

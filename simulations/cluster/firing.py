@@ -1,16 +1,11 @@
 """The request of a ``fire`` step, and the agent's answer."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlencode
+lazy from collections.abc import Mapping
 
 from gossip.handlers.ids import part_id
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from simulations.plans.plan import Step
+lazy from simulations.plans.plan import Step
 
 __all__ = ["fire_path", "further_parts"]
 

@@ -5,14 +5,9 @@ leave at second 12. Timers cannot decide that tie: on processes, the hold may be
 the leave at 12.001 s. So the plan's own times decide, and a step first ends the holds that are over.
 """
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+lazy from collections.abc import Callable, Iterator
 
 __all__ = ["Hold", "Holds", "is_over"]
 

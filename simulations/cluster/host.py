@@ -1,19 +1,14 @@
 """One node of an experiment: its agent, its programs, and the machine that they share."""
 
-from __future__ import annotations
-
 import asyncio
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.cluster.disks import Disks
-    from simulations.cluster.network.machines import Machine
-    from simulations.cluster.programs import NodeProgram
-    from simulations.local.agent import LocalAgent
-    from simulations.local.program import Program
+lazy from simulations.cluster.disks import Disks
+lazy from simulations.cluster.network.machines import Machine
+lazy from simulations.cluster.programs import NodeProgram
+lazy from simulations.local.agent import LocalAgent
+lazy from simulations.local.program import Program
 
 __all__ = ["Host"]
 

@@ -4,17 +4,12 @@ An agent reports only Serf's queues. The join intents in those wait behind the n
 they are the last of that gossip.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import ceil
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.cluster.host import Host
-    from simulations.cluster.results.join_queues import JoinQueues
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.results.join_queues import JoinQueues
 
 __all__ = ["JoinGossip"]
 

@@ -1,16 +1,11 @@
 """Reads the lines that a person types into the demo's terminal, without ever blocking the demo."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
 import select
 import signal
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+lazy from collections.abc import AsyncIterator
 
 __all__ = ["typed_lines"]
 

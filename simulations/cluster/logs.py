@@ -1,17 +1,12 @@
 """The log files of an experiment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import shutil
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from simulations.local.program import LOG_LIMIT, earlier_log
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["LOSS_REPORT", "LogMark", "Logs", "whole_log"]
 

@@ -10,11 +10,9 @@ never arrive. A refusal has status 2, or 1 if namespaces are allowed but a part 
 is missing.
 """
 
-from __future__ import annotations
-
 import errno
 import os
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from simulations.cluster.faults import needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router
@@ -24,9 +22,7 @@ from simulations.local.mounts import private_mounts
 from simulations.local.remedies import remedy_for_device, remedy_for_namespaces
 from simulations.local.walls import system_obstacle
 from simulations.plans.plan import PlanError
-
-if TYPE_CHECKING:
-    from simulations.plans.plan import Plan, Step
+lazy from simulations.plans.plan import Plan, Step
 
 __all__ = ["beyond_own_sockets", "router_for"]
 

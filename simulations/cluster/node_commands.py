@@ -1,22 +1,16 @@
 """Run a plan's short commands on its nodes: checks, ``ready`` and ``nodes_from``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
 import time
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Mapping, Sequence
 
 from simulations.local.program import Program
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping, Sequence
-
-    from simulations.cluster.host import Host
-    from simulations.cluster.pool import Pool
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.pool import Pool
 
 __all__ = ["HANGS_AFTER", "TRY_WITHIN", "NodeCommand", "NodeCommands", "wait_to_retry"]
 
@@ -34,8 +28,8 @@ OUTPUT_LIMIT = 1 << 20
 class NodeCommand:
     """One command on one node, and the result of its latest try."""
 
-    pool: Pool
-    host: Host
+    pool: "Pool"
+    host: "Host"
     program: str
     """The program whose variables it gets."""
     process: Program

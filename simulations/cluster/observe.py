@@ -6,28 +6,23 @@ the observer's cost; the cost of responding counts towards the agents' CPU time.
 A server in the WAN pool gets a third query, for the members of that pool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
 import time
 from itertools import combinations
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
+lazy from collections.abc import Iterable
 
 from gossip.serf.coordinates import Coordinate, distance
 from simulations.cluster.results.record import OBSERVING_ENDED
 from simulations.local.agent import ALIVE
 from simulations.local.http_requests import HttpError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from simulations.cluster.results.record import Record
-    from simulations.local.agent import LocalAgent
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.local.agent import LocalAgent
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["Observer", "one_way_time"]
 

@@ -17,18 +17,12 @@ plan begins with a warning. The programs start after that, so nothing waits for 
 guests. Without staging, two cores start about 100 agents.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
-
-    from simulations.cluster.host import Host
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.host import Host
+lazy from simulations.plans.plan import Plan
 
 __all__ = [
     "a_few_at_a_time",

@@ -6,26 +6,20 @@ become a daemon, and it counts as running until its last process ends. ``env`` c
 variables that the plan sets, except ``GOSSIP_NODES``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import shutil
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Mapping
 
 from simulations.cluster.results.outcomes import ProgramRun
 from simulations.local.program import require_linux
 from simulations.plans.plan import PlanError
 from simulations.plans.steps import step_place
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from simulations.local.program import Program
-    from simulations.plans.plan import Plan
+lazy from simulations.local.program import Program
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["NodeProgram", "check_executables", "search_path"]
 

@@ -1,23 +1,17 @@
 """Wait before second 0 until the ``ready`` command of each program has succeeded on its nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.cluster.node_commands import wait_to_retry
 from simulations.cluster.results.evidence import end_of_log, output_excerpts, port_hint, status_text
 from simulations.reports.text import printable, shortened
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.cluster.host import Host
-    from simulations.cluster.node_commands import NodeCommand, NodeCommands
-    from simulations.cluster.pool import Pool
-    from simulations.plans.plan import PlannedProgram
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.node_commands import NodeCommand, NodeCommands
+lazy from simulations.cluster.pool import Pool
+lazy from simulations.plans.plan import PlannedProgram
 
 __all__ = ["Readiness"]
 

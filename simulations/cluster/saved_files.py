@@ -1,19 +1,14 @@
 """Save the evidence of a run beside its logs, and list it in the record."""
 
-from __future__ import annotations
-
 import shutil
 import stat
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from gossip.system.paths import ABSENT, is_folder
 from simulations.local.keeper import Capture
 from simulations.local.program import SHORT_OUTPUT
-
-if TYPE_CHECKING:
-    from simulations.cluster.results.outcomes import Verdict
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.outcomes import Verdict
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["SavedFiles"]
 

@@ -1,20 +1,16 @@
 """Text and JSON output of the ``agents`` command."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
 import json
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Sequence
 
 from simulations.local.agent import STATUS
 from simulations.reports.tables import text_table
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
 
 __all__ = ["Screen", "clock", "payload_text", "table_of"]
 

@@ -6,27 +6,22 @@ After ``new_address``, a server's etcd member stays behind on the old machine. T
 about 40 s to accept the new address, because the old one must fail first.
 """
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.pacing import scaled
 from simulations.local.wait import eventually
 from simulations.peers.find import PeerMissingError, find_peer
 from simulations.plans.plan import PlanError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
-
-    from simulations.cluster.logs import Logs
-    from simulations.local.agent import LocalAgent
-    from simulations.local.ports import Ports
-    from simulations.peers.etcd import EtcdCluster, Place
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.logs import Logs
+lazy from simulations.local.agent import LocalAgent
+lazy from simulations.local.ports import Ports
+lazy from simulations.peers.etcd import EtcdCluster, Place
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["Servers", "check_servers"]
 

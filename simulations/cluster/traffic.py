@@ -1,18 +1,13 @@
 """Read how much the agents of a run have sent, before the first step and at the end of the plan."""
 
-from __future__ import annotations
-
 import asyncio
 import re
-from typing import TYPE_CHECKING
 
 from simulations.cluster.results.record import Sent
-
-if TYPE_CHECKING:
-    from simulations.cluster.host import Host
-    from simulations.cluster.observe import Observer
-    from simulations.cluster.pool import Pool
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.observe import Observer
+lazy from simulations.cluster.pool import Pool
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["Traffic"]
 

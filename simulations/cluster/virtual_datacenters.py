@@ -5,14 +5,13 @@ steps, observer and expectations are those of `simulations.cluster.experiment`. 
 the network, the clocks and the randomness are replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from functools import partial
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from simulations.cluster.experiment import Experiment, Testbed, allow_open_files
 from simulations.cluster.network.simulated import SimulatedNetwork
@@ -26,15 +25,10 @@ from simulations.virtual import VirtualLoop
 from simulations.virtual.loop import START
 from simulations.virtual_agent import simulated_system
 from simulations.world.network import Weather
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from simulations.campaign.campaign import Checks
-    from simulations.cluster.results.live import Row
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.campaign.campaign import Checks
+lazy from simulations.cluster.results.live import Row
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["run_datacenters"]
 

@@ -1,20 +1,16 @@
 """Refuse, before anything runs, a plan that virtual time cannot run."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gossip.errors import ConfigError
 from simulations.campaign.faults import refuse_commands, refuse_selective_fires
 from simulations.cluster.faults import check_datacenters
 from simulations.plans.plan import PlanError
 from simulations.plans.tuning import agent_keys
-
-if TYPE_CHECKING:
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["check_virtual"]
 

@@ -1,7 +1,5 @@
 """Stand-ins for an agent's process and its HTTP client, behind which the daemon runs in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil
@@ -10,7 +8,9 @@ from dataclasses import replace
 from email.message import Message
 from http import HTTPStatus
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Coroutine, Sequence
+lazy from pathlib import Path
 
 from simulations.cluster.logs import LOSS_REPORT
 from simulations.local.agent import LocalAgent
@@ -18,12 +18,7 @@ from simulations.local.http_requests import HttpError, Response
 from simulations.local.ports import GOSSIP_PORT
 from simulations.local.process import Process
 from simulations.virtual_agent import VirtualAgent, config_from_flags
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine, Sequence
-    from pathlib import Path
-
-    from simulations.virtual import VirtualLoop
+lazy from simulations.virtual import VirtualLoop
 
 __all__ = ["VirtualNode"]
 

@@ -5,17 +5,11 @@ once waited for 0.5 s. The warning does not change the exit status. It is left o
 loss: a write that was read and is gone.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.local.lateness import Lateness
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["run_watched"]
 

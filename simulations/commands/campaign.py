@@ -1,7 +1,5 @@
 """``campaign`` and ``plan``: fault plans generated from a seed."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys
@@ -10,7 +8,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Sequence
 
 from simulations.campaign.calm import PROMISES
 from simulations.campaign.campaign import (
@@ -46,11 +45,7 @@ from simulations.local.workers import in_processes
 from simulations.plans.file import save_plan
 from simulations.plans.shrink import Shortening
 from simulations.reports.tables import text_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to", "on_all_cores", "results_json", "say_failure"]
 

@@ -6,14 +6,13 @@ shortest plan runs once more. If it then passes, it and the plan without faults 
 ``report.json`` has the summary under ``chaos``. The JUnit file leaves out the runs of shrinking.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from simulations.commands.run_files import FIRST, discard_first
 from simulations.plans.chaos import suspects
@@ -23,14 +22,10 @@ from simulations.plans.plan import PlanError
 from simulations.plans.shrink import Shortening
 from simulations.reports.junit import Case
 from simulations.reports.text import link, markdown, printable
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from simulations.cluster.results.record import Record
-    from simulations.plans.chaos import DrawnFault
-    from simulations.plans.plan import Plan
-    from simulations.reports.document import Document
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.chaos import DrawnFault
+lazy from simulations.plans.plan import Plan
+lazy from simulations.reports.document import Document
 
 __all__ = ["SMALLEST", "Search", "repeat_command", "shortening_progress"]
 

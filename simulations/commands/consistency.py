@@ -1,22 +1,17 @@
 """``consistency``: check three servers on etcd under faults."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil
 import tempfile
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from simulations.commands.terminal import Steps, add_command, say
 from simulations.peers import find_peer
 from simulations.plans.steps import PlanError, parse_seconds
 from simulations.selftest.consistency.run import Run
-
-if TYPE_CHECKING:
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

@@ -1,20 +1,14 @@
 """``examples``: copy the manual's examples and the included plans, for a user without a checkout."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import argparse
 
 from gossip.system.paths import exists, is_folder, matching
 from simulations.commands.terminal import add_command, json_option, say, say_json
 from simulations.plans.plan import INCLUDED_PLANS
-
-if TYPE_CHECKING:
-    import argparse
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

@@ -1,10 +1,8 @@
 """``fuzz``: feed malformed input to every entry point for network and disk data."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
-from typing import TYPE_CHECKING
+lazy import argparse
 
 from simulations.commands.terminal import (
     Progress,
@@ -18,11 +16,7 @@ from simulations.commands.terminal import (
 from simulations.local.workers import in_processes
 from simulations.selftest.fuzz import entries
 from simulations.selftest.fuzz.fuzzer import Report, fuzz
-
-if TYPE_CHECKING:
-    import argparse
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

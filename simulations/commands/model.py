@@ -1,12 +1,12 @@
 """``model``: predict the behaviour of very large pools, or validate the model."""
 
-from __future__ import annotations
-
 import sys
 import time
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import argparse
+lazy from collections.abc import Iterable, Mapping, Sequence
 
 from gossip.config import Config
 from gossip.system.extras import install_hint
@@ -24,16 +24,11 @@ from simulations.reports.document import Document
 from simulations.reports.plots import available
 from simulations.reports.tables import markdown_table
 from simulations.reports.units import number, unit_of
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from simulations.commands.terminal import Subparsers
-    from simulations.experiments.model.agreement import Agreement
-    from simulations.experiments.model.planning import Expected
-    from simulations.experiments.model.spread import Pool
-    from simulations.reports.scenario import Lines
+lazy from simulations.commands.terminal import Subparsers
+lazy from simulations.experiments.model.agreement import Agreement
+lazy from simulations.experiments.model.planning import Expected
+lazy from simulations.experiments.model.spread import Pool
+lazy from simulations.reports.scenario import Lines
 
 __all__ = ["add_to"]
 

@@ -1,8 +1,6 @@
 """``planted``: verify that the checkers detect deliberately planted bugs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import argparse
 
 from simulations.commands.terminal import (
     Progress,
@@ -13,11 +11,7 @@ from simulations.commands.terminal import (
     say_json,
 )
 from simulations.selftest.planted import MAX_SEEDS, PLANTED, hunt
-
-if TYPE_CHECKING:
-    import argparse
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

@@ -1,12 +1,12 @@
 """The runs of one ``cluster`` command: one at a time with a live table, or several side by side."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Callable, Iterator, Sequence
+lazy from pathlib import Path
 
 from simulations.cluster.results.cases import judge, summary
 from simulations.cluster.results.live import live_table
@@ -15,14 +15,9 @@ from simulations.cluster.watched import run_watched
 from simulations.commands.run_files import files_of, move, remove
 from simulations.local.jobs import Jobs
 from simulations.plans.plan import PlanError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from pathlib import Path
-
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
-    from simulations.reports.junit import Case
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
+lazy from simulations.reports.junit import Case
 
 __all__ = ["Run", "Runs", "Task", "run_task"]
 

@@ -1,14 +1,13 @@
 """``replay``: run a file of ``gossip record save`` again, offline."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
 from datetime import UTC, datetime, time
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from gossip.errors import GossipError, UnfitRecordError
 from gossip.recording.format import MAX_FILE
@@ -18,11 +17,7 @@ from simulations.replay import listing
 from simulations.replay.limits import limited
 from simulations.replay.replay import SETTINGS, Replay, running_core
 from simulations.replay.report import as_json, as_lines, printable
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

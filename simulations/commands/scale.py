@@ -1,9 +1,7 @@
 """``scale``: how fast a large pool is simulated, and how much memory it takes."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+lazy import argparse
 
 from simulations.commands.terminal import (
     add_command,
@@ -14,11 +12,7 @@ from simulations.commands.terminal import (
 )
 from simulations.experiments.scenarios.support.scale import measure
 from simulations.plans.plan import MAX_NODES
-
-if TYPE_CHECKING:
-    import argparse
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
 

@@ -1,11 +1,10 @@
 """``scenario`` and ``scenarios``: experiments with a report, and the list of them."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import argparse
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from simulations.commands.terminal import (
     Progress,
@@ -21,12 +20,7 @@ from simulations.commands.terminal import (
 from simulations.experiments.scenarios import SCENARIOS
 from simulations.reports.report import Part, document
 from simulations.reports.scenario import Run, Size, perform
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable, Iterator, Sequence
-
-    from simulations.commands.terminal import Subparsers
+lazy from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to", "goal_lines", "run_scenarios"]
 

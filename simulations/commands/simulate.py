@@ -1,10 +1,9 @@
 """``simulate``: run the main virtual-time and process experiments and write one report."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import argparse
+lazy from collections.abc import Sequence
 
 from simulations.commands.cluster import guarded, run_on_processes
 from simulations.commands.scenario import goal_lines, run_scenarios
@@ -20,15 +19,10 @@ from simulations.commands.terminal import (
 from simulations.reports.document import join
 from simulations.reports.report import document
 from simulations.reports.scenario import Size
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Sequence
-
-    from simulations.commands.terminal import Subparsers
-    from simulations.plans.plan import Plan
-    from simulations.reports.document import Document
-    from simulations.reports.report import Part
+lazy from simulations.commands.terminal import Subparsers
+lazy from simulations.plans.plan import Plan
+lazy from simulations.reports.document import Document
+lazy from simulations.reports.report import Part
 
 __all__ = ["add_to"]
 

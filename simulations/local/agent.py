@@ -1,22 +1,17 @@
 """A local agent process and a client for its HTTP API."""
 
-from __future__ import annotations
-
 import base64
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlencode
+lazy from collections.abc import Callable, Mapping, Sequence
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
 from simulations.local.http_requests import Response, request
 from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 __all__ = [
     "ALIVE",

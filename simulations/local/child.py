@@ -1,7 +1,5 @@
 """What a new child process does first, whether it goes on to exec or not."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

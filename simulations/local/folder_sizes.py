@@ -3,18 +3,13 @@
 No file is opened and nothing is synced, so a listing does not change what a power cut drops.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import time
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 __all__ = ["FileChange", "FolderSizes"]
 

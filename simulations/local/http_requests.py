@@ -1,20 +1,16 @@
 """HTTP/1.1 requests over asyncio streams, one connection each; just enough to talk to an agent."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client
 import io
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from email.message import Message
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from email.message import Message
-    from pathlib import Path
 
 __all__ = ["HttpError", "Response", "request"]
 
@@ -35,7 +31,7 @@ class Response:
     """A complete HTTP response."""
 
     status: int
-    headers: Message
+    headers: "Message"
     body: bytes
 
     def json(self) -> Any:

@@ -4,8 +4,6 @@ Unlike the pool of `simulations.local.workers`, each task has a process of its o
 namespaces, and can be stopped alone once its result is no longer wanted.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import shutil
@@ -15,14 +13,12 @@ from dataclasses import dataclass
 from itertools import count, islice
 from multiprocessing import get_context
 from multiprocessing.connection import wait
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Callable, Iterable, Iterator, Sequence
+lazy from multiprocessing.process import BaseProcess
+lazy from pathlib import Path
 
 from simulations.local.child import prepare_child
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-    from multiprocessing.process import BaseProcess
-    from pathlib import Path
 
 __all__ = ["Died", "Jobs"]
 
@@ -36,7 +32,7 @@ _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 @dataclass(frozen=True)
 class _Job[Task]:
     task: Task
-    process: BaseProcess
+    process: "BaseProcess"
     folder: Path
 
 

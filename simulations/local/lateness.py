@@ -6,8 +6,6 @@ average, the probe also sees a container's quota and a suspended machine. It is 
 a thread would keep its owner out of a user namespace.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from statistics import median

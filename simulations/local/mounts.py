@@ -1,7 +1,5 @@
 """Mounts in a private namespace. The kernel removes them all when its last process exits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from simulations.local.namespace import system_call

@@ -3,8 +3,6 @@
 The kernel removes the namespace when its last process exits, so it needs no cleanup.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

@@ -3,15 +3,10 @@
 Attribute names and numbers follow ``linux/netfilter/nf_tables.h``.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from collections.abc import Iterator
 
 __all__ = [
     "APPEND", "CREATE", "DELETE_TABLE", "NEW_CHAIN", "NEW_ELEMENTS", "NEW_RULE", "NEW_SET", "NEW_TABLE",

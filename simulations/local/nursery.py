@@ -12,8 +12,6 @@ The nursery has no threads and no event loop, so forking is safe. It exits when 
 and its children have ended. If the owner dies, Linux kills the nursery and then the children.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

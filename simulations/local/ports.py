@@ -1,15 +1,11 @@
 """Reserve loopback ports that are free for both UDP and TCP."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket
 import sys
-from typing import TYPE_CHECKING, Self
-
-if TYPE_CHECKING:
-    from types import TracebackType
+from typing import Self
+lazy from types import TracebackType
 
 __all__ = ["GOSSIP_PORT", "HTTP_PORT", "Ports", "is_free"]
 

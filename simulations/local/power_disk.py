@@ -13,8 +13,6 @@ also saves the names of the others. But unlike with ext4's defaults, a file that
 a rename can be empty afterwards, unless it was synced.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -5,23 +5,19 @@ killed, Linux's parent death signal kills the child too. Each child leads its ow
 reaches only the parent, and `Process.kill` also kills the child's descendants.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
 import time
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Callable, Mapping, Sequence
+lazy from pathlib import Path
+lazy from types import TracebackType
 
 from simulations.local.child import prepare_child
 from simulations.local.forking import Fork, fork_agent
 from simulations.local.keeper import status_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from pathlib import Path
-    from types import TracebackType
 
 __all__ = ["Output", "Process"]
 

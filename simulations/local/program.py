@@ -1,7 +1,5 @@
 """A user's command as a process that can be killed and paused with everything that it started."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -10,10 +8,8 @@ import os
 import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+lazy from collections.abc import Callable, Mapping, Sequence
 
 __all__ = ["LOG_LIMIT", "Program", "earlier_log", "require_linux"]
 

@@ -1,7 +1,5 @@
 """Run this project's modules as programs from any working directory."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

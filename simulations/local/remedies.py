@@ -4,8 +4,6 @@ The kernel answers "Operation not permitted" for most causes, so these functions
 settings to tell them apart. Each returns the advice that ends a refusal.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,14 +1,9 @@
 """A temporary folder that is removed even if its owner is killed."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from types import TracebackType
+lazy from types import TracebackType
 
 __all__ = ["ScratchFolder"]
 

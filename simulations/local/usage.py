@@ -1,17 +1,12 @@
 """Measure the CPU time and memory of other processes on Linux."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from collections.abc import Iterator
 
 __all__ = ["Memory", "cpu_seconds", "memory", "python_compiled"]
 

@@ -9,8 +9,6 @@ The hooks are on `socket.socket`, so a socket that is opened in C escapes them. 
 runs without uvloop.
 """
 
-from __future__ import annotations
-
 import runpy
 import signal
 import socket
@@ -19,15 +17,12 @@ import threading
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Callable, Iterable
 
 from simulations.local.walls import CUTS_FILE, counter_of, cut_stream, read_cuts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from simulations.local.walls import Cut
+lazy from simulations.local.walls import Cut
 
 FOLLOW_INTERVAL = 0.05
 """Seconds for which a silent connection may still receive after a cut, or stay cut after a repair."""

@@ -7,8 +7,6 @@ only completely.
 The folder holds ``cuts.json``, and for each cut a file that grows by one byte per dropped packet.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select
@@ -17,14 +15,11 @@ import sys
 import time
 from dataclasses import asdict, dataclass
 from functools import cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
 
 from gossip.system.paths import exists
 from simulations.local.python import python_module
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
 
 __all__ = ["CUTS_FILE", "Cut", "Walls", "counter_of", "cut_stream", "read_cuts", "system_obstacle"]
 

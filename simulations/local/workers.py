@@ -1,15 +1,11 @@
 """Run tasks in worker processes that stop promptly when interrupted."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from multiprocessing import active_children, get_context
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+lazy from collections.abc import Callable, Iterator, Sequence
 
 __all__ = ["in_processes"]
 

@@ -1,18 +1,13 @@
 """A genuine Consul agent as a process on loopback, and its HTTP API."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
+lazy from types import TracebackType
 
 from simulations.local.agent import HOST, LocalAgent
 from simulations.peers.find import find_peer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-    from types import TracebackType
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 __all__ = ["ConsulAgent"]
 

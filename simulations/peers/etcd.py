@@ -1,11 +1,11 @@
 """A genuine etcd cluster on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 import aiohttp
 
@@ -13,10 +13,6 @@ from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from simulations.peers.find import find_peer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
 
 __all__ = ["EtcdCluster", "EtcdMember"]
 

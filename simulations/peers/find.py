@@ -1,7 +1,5 @@
 """Find the peer binaries through ``SERF_BIN``, ``CONSUL_BIN``, ``ETCD_BIN`` or the search path."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

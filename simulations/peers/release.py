@@ -1,7 +1,5 @@
 """Another release of this project as a peer: an earlier commit, or another installation."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

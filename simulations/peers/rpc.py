@@ -4,19 +4,15 @@ Each request and response is a header with an optional body. Sequence numbers ma
 requests. ``stream`` and ``monitor`` requests receive many responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from collections.abc import Callable, Mapping, Sequence
+lazy from types import TracebackType
 
 import msgpack
 
 from gossip.wire.rpc import ANSWERS_WITH_BODY, AUTH_REQUIRED, STREAMS, VERSION, encode_request
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from types import TracebackType
 
 __all__ = ["Record", "RpcError", "SerfRpc"]
 

@@ -1,21 +1,17 @@
 """A genuine Serf agent as a process on loopback, with its RPC connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Callable, Mapping, Sequence
+lazy from pathlib import Path
+lazy from types import TracebackType
 
 from gossip.wire.address import join_host_port
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from simulations.peers.find import find_peer
 from simulations.peers.rpc import SerfRpc
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from pathlib import Path
-    from types import TracebackType
 
 __all__ = ["SerfAgent"]
 

@@ -9,19 +9,13 @@ A fault names nodes, so it outlasts their restarts and changes of address. A pau
 process instead, which keeps the latest end of its pauses.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import reduce
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Sequence
 
 from simulations.plans.steps import count_in, datacenter_of, datacenters_in, names_in
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from simulations.plans.plan import Step
-    from simulations.world.network import Weather
+lazy from simulations.plans.plan import Step
+lazy from simulations.world.network import Weather
 
 __all__ = ["CUTS", "ActiveFaults", "Fault", "shortfall"]
 
@@ -32,7 +26,7 @@ CUTS = ("cut", "partition")
 class Fault:
     """A lasting step with the nodes that it selected. `number` is its index in the plan."""
 
-    step: Step
+    step: "Step"
     number: int
     nodes: frozenset[str] = frozenset()
     to: frozenset[str] = frozenset()

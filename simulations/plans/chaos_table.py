@@ -5,11 +5,10 @@ A window of less than 24 s gets faults more often than every 6 s. By its end, ki
 ``all``, at least one is, and the expectation covers the nodes that run at that moment.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Collection, Mapping, Sequence
 
 from simulations.plans.chaos import DEFAULT_KINDS, check_kinds
 from simulations.plans.steps import (
@@ -25,9 +24,6 @@ from simulations.plans.steps import (
     select,
     suggestion,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
 
 __all__ = ["Chaos"]
 

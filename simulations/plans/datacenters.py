@@ -10,10 +10,9 @@ that joins shares the network faults that selected its datacenter. ``ask``, and 
 pools.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Collection, Mapping
 
 from simulations.plans.steps import (
     WAN,
@@ -25,11 +24,7 @@ from simulations.plans.steps import (
     names_in,
     suggestion,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from simulations.plans.steps import Step
+lazy from simulations.plans.steps import Step
 
 __all__ = ["check_known", "check_pools", "check_table", "node_names", "server_of"]
 

@@ -1,16 +1,10 @@
 """Find what is valid in a plan, but is probably not what its author meant."""
 
-from __future__ import annotations
-
 from dataclasses import fields
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.plans.steps import step_place
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["doubts_about", "size_doubt"]
 

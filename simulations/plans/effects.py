@@ -6,12 +6,11 @@ Whatever depends on chance or timing is left to the run.
 The same knowledge keeps the faults of ``[chaos]`` out of the way of the plan's own steps.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable, Iterator, Mapping
 
 from simulations.plans.chaos import ON_PROCESSES, START_TIME, draw
 from simulations.plans.steps import (
@@ -25,12 +24,8 @@ from simulations.plans.steps import (
     tag_in,
     tags_text,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from simulations.plans.chaos import DrawnFault, Spared
-    from simulations.plans.plan import Plan, Step
+lazy from simulations.plans.chaos import DrawnFault, Spared
+lazy from simulations.plans.plan import Plan, Step
 
 __all__ = ["check_effects", "faults_of", "with_faults"]
 

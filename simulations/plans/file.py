@@ -1,17 +1,13 @@
 """Write a plan as TOML."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
+lazy from pathlib import Path
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
-
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["moved_text", "save_plan"]
 

@@ -2,14 +2,9 @@
 
 # ruff: noqa: D102 - each method is named after its action
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import random
 
 from simulations.plans.steps import Step
-
-if TYPE_CHECKING:
-    import random
 
 __all__ = ["MEAN_GAP", "Maker"]
 

@@ -18,17 +18,12 @@ baseline:
 * All handling of names and addresses. The recipient's name adds its bytes to gossip.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from collections.abc import Mapping, Sequence
 
 from simulations.plans.steps import PlanError, step_place, suggestion
 from simulations.world.switches import Component, settings_without
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.plans.steps import Step
+lazy from simulations.plans.steps import Step
 
 __all__ = ["OURS", "PROTOCOLS", "check_protocol"]
 

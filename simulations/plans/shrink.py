@@ -17,13 +17,8 @@ The candidates come in this order:
 6. With `confirm`, the result again, and in case of doubt the empty list again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+lazy from collections.abc import Iterable, Iterator
 
 __all__ = ["MAX_RUNS", "Shortening"]
 

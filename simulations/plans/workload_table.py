@@ -4,10 +4,9 @@ A write that times out or is killed proves nothing. So ``not_written`` takes 1 t
 (from ``timeout``) and 129 to 192 (from a shell, after a signal).
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, fields
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
 
 from simulations.plans.steps import (
     PlanError,
@@ -21,11 +20,7 @@ from simulations.plans.steps import (
     parse_selector,
     suggestion,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.plans.steps import Step
+lazy from simulations.plans.steps import Step
 
 __all__ = ["Workload", "default_seconds"]
 

@@ -1,16 +1,11 @@
 """Bounds a replay's time and memory. A forged checkpoint can make the core loop forever."""
 
-from __future__ import annotations
-
 import resource
 import signal
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+lazy from collections.abc import Callable, Iterator
 
 __all__ = ["limited"]
 

@@ -11,24 +11,19 @@ axes, which has a row for each series. Words get a row each, with their figures 
              10     30   100
 """
 
-from __future__ import annotations
-
 import warnings
 from io import BytesIO
 from itertools import pairwise
 from math import ceil, inf
 from textwrap import fill
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
+
+lazy from matplotlib.figure import Figure
 
 from simulations.reports.estimates import smallest_gap, spacing_of
 from simulations.reports.plots import COLOURS
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from matplotlib.figure import Figure
-
-    from simulations.reports.estimates import EstimatePlot, Panel, Point, Series
+lazy from simulations.reports.estimates import EstimatePlot, Panel, Point, Series
 
 __all__ = ["FORMATS", "figure_of", "images_of"]
 

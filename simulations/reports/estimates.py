@@ -1,14 +1,9 @@
 """A plot of estimates with their intervals, as data, and the choice of its axes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from math import inf, log
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+lazy from collections.abc import Iterator, Sequence
 
 __all__ = ["EstimatePlot", "Panel", "Point", "Series", "smallest_gap", "spacing_of"]
 

@@ -1,17 +1,13 @@
 """The checks of a run, and their JUnit XML for CI."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 from xml.etree import ElementTree as ET
+lazy from collections.abc import Sequence
+lazy from pathlib import Path
 
 from simulations.reports.text import printable
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
 
 __all__ = ["Case", "Excerpt", "write_junit"]
 

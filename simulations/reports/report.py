@@ -1,21 +1,16 @@
 """Markdown and JSON reports of scenarios."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.scenario import Findings, Goal, Lanes, Lines, Run, Scenario, Size, Table
 from simulations.reports.tables import markdown_table
 from simulations.reports.units import number, unit_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from simulations.reports.scenario import Plot
+lazy from simulations.reports.scenario import Plot
 
 __all__ = ["Part", "as_json", "document", "lines_of"]
 

@@ -6,20 +6,16 @@ A `Run` holds the measurements of one case and seed. `Findings` are the contents
 Measurements are named numbers, so a report can be rebuilt from its JSON.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import product
 from statistics import fmean
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from simulations.local.workers import in_processes
 from simulations.world.world import NotReachedError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 __all__ = [
     "Case", "Curve", "Dots", "Findings", "Goal", "Lane", "Lanes", "Lines", "Measured", "Plan",

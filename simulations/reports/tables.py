@@ -1,11 +1,6 @@
 """Tables as aligned text and as Markdown."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+lazy from collections.abc import Iterable, Sequence
 
 __all__ = ["markdown_table", "text_table"]
 

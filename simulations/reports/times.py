@@ -1,13 +1,8 @@
 """Search sorted times. A report asks once for each step, so a scan would cost their square."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from math import inf
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = ["first_after"]
 

@@ -1,12 +1,7 @@
 """Number formatting and time units for reports."""
 
-from __future__ import annotations
-
 from math import isfinite, isnan
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+lazy from collections.abc import Iterable
 
 __all__ = ["duration", "number", "unit_of"]
 

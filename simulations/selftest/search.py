@@ -3,20 +3,15 @@
 It must not know what a story is about.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Sequence
 
 from simulations.local.workers import in_processes
 from simulations.plans.shrink import Shortening
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 __all__ = ["Outcome", "Search", "add_features", "new_parser", "parse", "print_situations"]
 

@@ -1,7 +1,5 @@
 """Name the code that does the runs. Rows from different code must not meet in one table."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import cache
 from pathlib import Path

@@ -4,21 +4,15 @@
 measured numbers, so that the runs of a sweep share one warning.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.cluster.results.agreement import settled
 from simulations.cluster.results.distortions import sweep_distortions
 from simulations.cluster.results.missing_events import missing_events
 from simulations.cluster.results.samples import Samples
 from simulations.plans.active import CUTS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.cluster.results.record import Deed, Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.record import Deed, Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["caveats"]
 

@@ -4,12 +4,10 @@ The first key with numbers runs along the axis, or else the first key. The next 
 and any further keys get panels. Real agents stand beside virtual time, with marks of their own.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import product
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from simulations.cluster.results.samples import Kind
 from simulations.plans.steps import PlanError, parse_seconds
@@ -19,11 +17,9 @@ from simulations.sweep.results import EVENT, counted
 from simulations.sweep.summary import LEAST_RUNS
 from simulations.sweep.task import DRIVERS, PROCESSES, WHERE
 from simulations.sweep.values import text_of
-
-if TYPE_CHECKING:
-    from simulations.sweep.grid import Grid
-    from simulations.sweep.reading import Reading
-    from simulations.sweep.results import Cell, Results
+lazy from simulations.sweep.grid import Grid
+lazy from simulations.sweep.reading import Reading
+lazy from simulations.sweep.results import Cell, Results
 
 __all__ = ["Arrangement"]
 

@@ -1,11 +1,10 @@
 """The files of a sweep. At any moment, those that exist are about the command in `RECORD`."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from pathlib import Path
 
 from gossip import __version__
 from gossip.system.extras import install_hint
@@ -21,12 +20,8 @@ from simulations.sweep.reading import Reading
 from simulations.sweep.results import API_DELAY, Results
 from simulations.sweep.tables import runs_table, summary_table
 from simulations.sweep.words import report_lines
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.sweep.grid import Grid
-    from simulations.sweep.task import Outcome, Task
+lazy from simulations.sweep.grid import Grid
+lazy from simulations.sweep.task import Outcome, Task
 
 __all__ = ["REPORT", "RUNS", "SUMMARY", "Files"]
 

@@ -4,21 +4,17 @@ The hidden folder `STATE` has a digest of each file that a sweep wrote. A file w
 the user's, even if it is a table of ours that a spreadsheet has saved.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json
 import os
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
 
 from gossip.system.paths import exists, is_file
 from simulations.plans.plan import PlanError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
 
 __all__ = ["STATE", "Folder"]
 

@@ -1,19 +1,13 @@
 """Store each run as soon as it ends, so that a sweep can resume after any interruption."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import asdict
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
 
 from simulations.sweep.task import UNMEASURED, Outcome
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from simulations.sweep.task import Task
+lazy from simulations.sweep.task import Task
 
 __all__ = ["Journal"]
 

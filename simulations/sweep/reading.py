@@ -1,19 +1,13 @@
 """How a summary is shown, in tables and plots alike: which statistic, and in which unit."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.cluster.results.samples import Kind
 from simulations.reports.units import number, unit_of
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.cluster.results.samples import Figure
-    from simulations.sweep.results import Cell, Results
-    from simulations.sweep.summary import Summary
+lazy from simulations.cluster.results.samples import Figure
+lazy from simulations.sweep.results import Cell, Results
+lazy from simulations.sweep.summary import Summary
 
 __all__ = ["Reading"]
 

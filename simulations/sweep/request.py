@@ -3,8 +3,6 @@
 This file is sent as source, so it runs under any Python, also where this package is missing.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

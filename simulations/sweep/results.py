@@ -1,24 +1,18 @@
 """The runs that have ended, by combination, and the reasons to doubt their figures."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Mapping
 
 from simulations.cluster.results.samples import KILL_IN_DATACENTER, Kind
 from simulations.reports.units import duration
 from simulations.sweep.summary import summarise
 from simulations.sweep.task import FAILED, UNMEASURED, Task
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from simulations.cluster.results.samples import Figure
-    from simulations.sweep.grid import Grid
-    from simulations.sweep.summary import Summary
-    from simulations.sweep.task import Combination, Outcome
+lazy from simulations.cluster.results.samples import Figure
+lazy from simulations.sweep.grid import Grid
+lazy from simulations.sweep.summary import Summary
+lazy from simulations.sweep.task import Combination, Outcome
 
 __all__ = ["API_DELAY", "BUSY", "EVENT", "Cell", "Results", "counted"]
 

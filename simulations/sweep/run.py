@@ -1,10 +1,7 @@
 """One run. Call these functions in a new process: real agents move it into namespaces."""
 
-from __future__ import annotations
-
 import socket
 from functools import partial
-from typing import TYPE_CHECKING
 
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.faults import check, check_power
@@ -21,10 +18,8 @@ from simulations.reports.text import shortened
 from simulations.sweep.caveats import caveats
 from simulations.sweep.task import FAILED, PASSED, UNMEASURED, VIRTUAL, Outcome
 from simulations.world.shared import rare_collections
-
-if TYPE_CHECKING:
-    from simulations.cluster.results.record import Record
-    from simulations.sweep.task import Task
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.sweep.task import Task
 
 __all__ = ["check_machine", "check_settings", "run"]
 

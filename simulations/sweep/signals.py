@@ -1,14 +1,9 @@
 """Stop a sweep at a moment at which that loses nothing."""
 
-from __future__ import annotations
-
 import signal
 import time
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from collections.abc import Iterator
 
 __all__ = ["Signals"]
 

@@ -7,16 +7,11 @@ reached ranks above all others. Leaving it out would make a worse pool look fast
 lower.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from math import fsum, inf, sqrt
 from statistics import NormalDist, fmean, median, stdev
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = ["LEAST_RUNS", "Summary", "rank", "summarise"]
 

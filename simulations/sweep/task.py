@@ -1,7 +1,5 @@
 """What one run needs, and what comes of it. Both are plain data, so any machine can do the run."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import dataclass, field

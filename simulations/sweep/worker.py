@@ -7,8 +7,6 @@ A request has ``build``, and either ``check`` with combinations or ``run`` with 
 ``refusal``, which ends the sweep, or ``outcomes``. The argument only marks the process as a sweep's.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

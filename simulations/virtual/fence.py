@@ -8,8 +8,6 @@ Simulated addresses are the machines' names, their networks, and the addresses t
 socket has bound. On loopback, only the bound ports count.
 """
 
-from __future__ import annotations
-
 import _socket
 import errno
 import re
@@ -19,11 +17,9 @@ import threading
 from contextlib import suppress
 from functools import wraps
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 from weakref import WeakSet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["Simulation", "lower_fence", "raise_fence"]
 

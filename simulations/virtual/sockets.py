@@ -1,24 +1,19 @@
 """The event loop's methods for names, servers and connections, on simulated sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress
 import socket
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 from weakref import WeakKeyDictionary
+lazy import selectors
+lazy from collections.abc import Callable
 
 from simulations.virtual.machine import VirtualMachine, VirtualSocket
-
-if TYPE_CHECKING:
-    import selectors
-    from collections.abc import Callable
-
-    from gossip.wire.address import Address
-    from simulations.virtual.transports import Stream, VirtualServer
-    from simulations.virtual.wires import Wires
+lazy from gossip.wire.address import Address
+lazy from simulations.virtual.transports import Stream, VirtualServer
+lazy from simulations.virtual.wires import Wires
 
 __all__ = ["SocketMethods"]
 

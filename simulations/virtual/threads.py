@@ -5,8 +5,6 @@ Such a thread is *busy* while one of its local variables is a pending future of 
 has taken the job from its queue, only the kernel knows: the thread is runnable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -3,23 +3,18 @@
 `simulations.world.network` decides whether and when each datagram arrives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from gossip.system.dialing import PortClosedError
 from gossip.wire.address import join_host_port
 from simulations.virtual.transports import Stream, VirtualServer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.wire.address import Address
-    from simulations.virtual.loop import VirtualLoop
-    from simulations.virtual.machine import VirtualMachine, VirtualSocket
+lazy from gossip.wire.address import Address
+lazy from simulations.virtual.loop import VirtualLoop
+lazy from simulations.virtual.machine import VirtualMachine, VirtualSocket
 
 __all__ = ["Wires"]
 

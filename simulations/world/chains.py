@@ -5,16 +5,10 @@ waited for a tick or token starts a new chain. A message created while handling 
 reply, refutation or accusation, extends that packet's longest chain.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from gossip.errors import WireError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.world.host import Host
+lazy from simulations.world.host import Host
 
 __all__ = ["NOTHING", "Depths", "depths_of"]
 

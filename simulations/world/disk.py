@@ -1,20 +1,14 @@
 """A simulated disk that stores a node's snapshot and event log, and can fill up or be corrupted."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from random import Random
 
 from gossip.driver.history import JoinHistory
 from gossip.driver.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 from gossip.serf.event_log.stored import StoredLog
 from gossip.serf.snapshot import Snapshot
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from gossip.serf.event_log.log import EventLog
-    from gossip.serf.node import Node
-    from simulations.world.world import World
+lazy from gossip.serf.event_log.log import EventLog
+lazy from gossip.serf.node import Node
+lazy from simulations.world.world import World
 
 __all__ = ["EPOCH", "Disk", "damaged"]
 

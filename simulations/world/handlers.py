@@ -1,15 +1,10 @@
 """Simulated event handlers, which run for a while and then succeed or fail."""
 
-from __future__ import annotations
-
 from random import Random
-from typing import TYPE_CHECKING
 
 from gossip.wire.receipt import Receipt, ReceiptState
-
-if TYPE_CHECKING:
-    from gossip.events import UserEvent
-    from simulations.world.world import World
+lazy from gossip.events import UserEvent
+lazy from simulations.world.world import World
 
 __all__ = ["HANDLED_EVENT", "Handlers", "stderr_of"]
 

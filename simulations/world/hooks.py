@@ -10,13 +10,9 @@ The globals of a module remain strings, because mypy lets a module that is passe
 attribute. `tests/project/test_hooks.py` checks that those exist.
 """
 
-from __future__ import annotations
-
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, NamedTuple, cast
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+from typing import NamedTuple, cast
+lazy from collections.abc import Callable, Iterator
 
 __all__ = ["assign", "call_before", "change_class", "named", "replaced", "unassign"]
 

@@ -1,25 +1,20 @@
 """A simulated machine: its node, delivered events and faults."""
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from simulations.world.chains import NOTHING
 from simulations.world.plain import PlainNode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.events import Event, MemberStatus, QueryReceived
-    from gossip.serf.node import Node
-    from gossip.serf.user_events.handover import Unconfirmed
-    from gossip.wire.address import Address
-    from simulations.world.chains import Depths
-    from simulations.world.connections import Connection
-    from simulations.world.disk import Disk
-    from simulations.world.handlers import Handlers
+lazy from gossip.events import Event, MemberStatus, QueryReceived
+lazy from gossip.serf.node import Node
+lazy from gossip.serf.user_events.handover import Unconfirmed
+lazy from gossip.wire.address import Address
+lazy from simulations.world.chains import Depths
+lazy from simulations.world.connections import Connection
+lazy from simulations.world.disk import Disk
+lazy from simulations.world.handlers import Handlers
 
 __all__ = ["Host"]
 

@@ -11,24 +11,19 @@ A record is copied on access, because the core may modify it. Unreferenced copie
 roster's record are dropped periodically.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, MutableMapping, MutableSequence
 from itertools import count
 from math import gcd
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import Any, NamedTuple, cast
+lazy from collections.abc import Callable
+lazy from random import Random
 
 from gossip.events import MemberStatus
 from gossip.serf.status.members import SerfMember
 from gossip.swim.members import NodeInfo, Record, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
-
-    from gossip.serf.node import Node
+lazy from gossip.serf.node import Node
 
 __all__ = ["Overlays", "Roster", "share"]
 

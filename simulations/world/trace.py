@@ -1,17 +1,13 @@
 """A world's history, kept as a hash and a buffer of recent entries."""
 
-from __future__ import annotations
-
 from collections import deque
 from hashlib import blake2b
 from struct import pack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 from gossip.errors import GossipError
 from gossip.wire.describe import describe_packet
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["Trace"]
 

@@ -1,16 +1,11 @@
 """Real agents on loopback."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import SERVER, no_sync
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 __all__ = ["leader", "no_sync", "one"]
 

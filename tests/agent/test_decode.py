@@ -1,20 +1,16 @@
 """Bodies of requests."""
 
-from __future__ import annotations
-
 import cProfile
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.decode import Body, DecodeError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(),

@@ -1,7 +1,5 @@
 """Durations in Go's text form."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Flags as Go's flag package reads them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

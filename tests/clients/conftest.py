@@ -1,11 +1,10 @@
 """Pools for genuine clients to talk to: one of our agents, one of genuine Consul agents."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest_asyncio
+lazy import pytest
 
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
@@ -13,13 +12,7 @@ from simulations.peers import ConsulAgent
 from tests.support.clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
 from tests.support.peers import elected
 from tests.support.prerequisites import require
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    import pytest
-
-    from simulations.cluster import LocalAgent
+lazy from simulations.cluster import LocalAgent
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -1,14 +1,13 @@
 """Compares the output of the ``consul`` command at our agent and at a genuine one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import os
 import re
 import signal
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -19,12 +18,8 @@ from simulations.local.agent import FAILED, LEFT
 from simulations.local.wait import eventually
 from tests.support.clients import KEY
 from tests.support.prerequisites import require
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from simulations.local.agent import LocalAgent
-    from tests.support.clients import Pool
+lazy from simulations.local.agent import LocalAgent
+lazy from tests.support.clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]
 

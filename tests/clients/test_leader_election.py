@@ -1,20 +1,14 @@
 """The two workers of docs/examples/election/, run unchanged."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.support.clients import Pool
+lazy from tests.support.clients import Pool
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

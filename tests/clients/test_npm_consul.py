@@ -1,12 +1,11 @@
 """The npm package ``consul`` at our agent: each test names what its callers rely on."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
@@ -14,12 +13,8 @@ import pytest_asyncio
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
 from tests.support.prerequisites import require_npm_package, require_program
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from simulations.cluster import LocalAgent
-    from tests.support.clients import Pool
+lazy from simulations.cluster import LocalAgent
+lazy from tests.support.clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]
 

@@ -1,11 +1,10 @@
 """py-consul at our agent: each test names what its callers rely on."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import consul
 import consul.aio
@@ -14,12 +13,8 @@ from consul.exceptions import ACLDisabled, ACLPermissionDenied, BadRequest, Clie
 
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.cluster import LocalAgent
-    from tests.support.clients import Pool
+lazy from simulations.cluster import LocalAgent
+lazy from tests.support.clients import Pool
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -1,7 +1,5 @@
 """Imitates Kubernetes and systemd for their recipes. `test_examples.py` starts this in a namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import configparser

@@ -3,17 +3,12 @@
 It lives among the tests because the simulations and the agent may not import each other.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.manual import Generated, table
 from simulations.fixture.base import GossipCluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 FOR_THE_PLUGIN = {"start", "close", "report", "check_partition", "conclude"}
 

@@ -1,7 +1,5 @@
 """Checks the commands of all pages against their help, and sends the common requests."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The configuration page documents every key and flag as the code treats it."""
 
-from __future__ import annotations
-
 import re
 
 from agent.config.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT

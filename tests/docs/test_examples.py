@@ -1,7 +1,5 @@
 """Runs the recipes in docs/examples/."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

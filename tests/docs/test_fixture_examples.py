@@ -1,19 +1,14 @@
 """Runs the examples of the fixture in a project of their own."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from tests.support.pages import ROOT, blocks, section
 from tests.support.prerequisites import require_socket_filters
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def output_of_pytest(folder: Path, *options: str) -> str:

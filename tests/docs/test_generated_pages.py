@@ -1,11 +1,9 @@
 """The references of settings, routes and commands are those that the code generates."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -19,11 +17,7 @@ from agent.http.reference import REFERENCE as ROUTE_REFERENCE
 from agent.manual import table
 from tests.docs.fixture_methods import REFERENCE as FIXTURE_REFERENCE
 from tests.support.pages import ROOT, page, section
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.manual import Generated
+lazy from agent.manual import Generated
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,5 @@
 """Runs the how-tos of the documentation, command by command, and the scripts beside them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,11 +1,10 @@
 """Sends the requests that open the HTTP reference to real agents, and compares the responses."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -15,11 +14,7 @@ from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.support.clients import ours
 from tests.support.pages import blocks, commands, section
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.local.http_requests import Response
+lazy from simulations.local.http_requests import Response
 
 TEXT = section("reference/http-api", "Members") + section("reference/http-api", "Events")
 ADDRESS = "127.0.0.1:8311"

@@ -1,7 +1,5 @@
 """Every promise on the pages Security and TLS (a sentence in bold) has a test that names it."""
 
-from __future__ import annotations
-
 import ast
 import re
 

@@ -1,22 +1,18 @@
 """Config validation: the constructor's errors name the setting and its value."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
 from base64 import b64decode, b64encode
 from dataclasses import fields
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from agent.commands.keygen import new_key
 from gossip import Config, ConfigError, ConfigTypeError, settings
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @pytest.mark.parametrize(
@@ -107,11 +103,9 @@ def test_a_wrong_value_is_no_type_error() -> None:
 def test_the_profiles_take_every_setting_with_its_type() -> None:
     settings_of_config = {field.name: field.type for field in fields(Config)}
     del settings_of_config["name"]
-    settings_of_config["keys"] = "tuple[bytes | str, ...] | str"  # they are stored as bytes
+    settings_of_config["keys"] = tuple[bytes | str, ...] | str  # they are stored as bytes
 
-    assert {
-        name: kind.__forward_arg__ for name, kind in settings.Settings.__annotations__.items()
-    } == settings_of_config
+    assert settings.Settings.__annotations__ == settings_of_config
     assert settings.Changes.__annotations__.keys() - settings.Settings.__annotations__ == {"name"}
 
 

@@ -1,7 +1,5 @@
 """`gossip.read_event` in a library member that shares a pool with an agent."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which event of a name is the last, also if the outcomes file has lost its end."""
 
-from __future__ import annotations
-
 from gossip.handlers.run_table import RunTable
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run

@@ -1,7 +1,5 @@
 """The age of a past time, across stalls and suspensions."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

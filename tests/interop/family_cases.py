@@ -1,18 +1,13 @@
 """Ours on all addresses with genuine Serf of either family (R-35); run by test_ipv6.py."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartOurs, StartSerf
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

@@ -1,18 +1,12 @@
 """Genuine Serf and ours where a NAT renumbers every source port (R-08); run by test_nat.py."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from gossip import MemberStatus, UserEvent
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
 from tests.support.peers import collect_events, user_events
-
-if TYPE_CHECKING:
-    from tests.interop.conftest import StartOurs, StartSerf
+lazy from tests.interop.conftest import StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

@@ -1,7 +1,5 @@
 """A library member that blocks its loop learns that genuine Serf declared it failed."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Runs the benchmarks against genuine Serf and Consul, and checks their known figures."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

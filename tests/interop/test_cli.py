@@ -1,11 +1,9 @@
 """Compares our command line with Consul's, against the same genuine agents."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -15,9 +13,7 @@ from simulations.peers import find_peer
 from tests import ROOT
 from tests.support.agents import eventually
 from tests.support.peers import elected
-
-if TYPE_CHECKING:
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,10 +1,9 @@
 """Our agent beside genuine Consul: one pool, the same events, the same answers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -14,11 +13,7 @@ from simulations.local.http_requests import Response, request
 from simulations.local.wait import eventually
 from tests.support.agents import FAST, TestAgent, running
 from tests.support.peers import elected
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

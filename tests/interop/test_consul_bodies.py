@@ -1,7 +1,5 @@
 """Genuine Consul takes and rejects the same request bodies as our agent."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,10 +1,8 @@
 """Compares our catalog with Consul's, and reads it with Consul's command line."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -14,10 +12,8 @@ from tests.support.agents import running
 from tests.support.forwarding import SERVER
 from tests.support.peers import elected
 from tests.support.processes import output_of
-
-if TYPE_CHECKING:
-    from simulations.local.http_requests import Response
-    from simulations.peers import ConsulAgent
+lazy from simulations.local.http_requests import Response
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = [pytest.mark.interop, pytest.mark.usefixtures("no_sync")]
 

@@ -1,19 +1,14 @@
 """Genuine Consul and our agent accept and reject the same configuration files."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import nullcontext
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from tests.support.prerequisites import require
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.interop
 

@@ -1,14 +1,14 @@
 """Key rotation with genuine Consul, led by either side and by either command line."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import os
 import re
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -22,12 +22,7 @@ from tests import ROOT
 from tests.support.agents import FAST, WAN, TestAgent, running
 from tests.support.forwarding import SERVER
 from tests.support.peers import elected
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,10 +1,8 @@
 """A server of ours in bootstrap mode in a datacenter that a genuine Consul server leads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -12,9 +10,7 @@ from simulations.local.wait import eventually
 from tests.support.agents import FAST, running
 from tests.support.forwarding import SERVER
 from tests.support.peers import elected
-
-if TYPE_CHECKING:
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,11 +1,10 @@
 """Compares our local services and checks with Consul's, by HTTP and by its command line."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -13,13 +12,9 @@ from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.agents import running
 from tests.support.processes import output_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.local.http_requests import Response
-    from simulations.peers import ConsulAgent
-    from tests.support.agents import TestAgent
+lazy from simulations.local.http_requests import Response
+lazy from simulations.peers import ConsulAgent
+lazy from tests.support.agents import TestAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,12 +1,10 @@
 """Compares anti-entropy with Consul's, and tests our agent in a Consul datacenter."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -16,9 +14,7 @@ from simulations.local.wait import eventually
 from tests.support.agents import FAST, running
 from tests.support.forwarding import SERVER
 from tests.support.peers import elected
-
-if TYPE_CHECKING:
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,11 +1,9 @@
 """Certificates of `consul tls` and of ours: either command continues the work of the other."""
 
-from __future__ import annotations
-
 import datetime as dt
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -13,9 +11,6 @@ from agent.config.blocks import TlsSettings
 from agent.config.schema import AgentConfig
 from agent.tls.contexts import load_tls
 from tests.support.prerequisites import require
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.interop
 

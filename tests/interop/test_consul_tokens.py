@@ -1,7 +1,5 @@
 """Tokens that `consul acl set-agent-token` gives to our agent."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,11 +1,10 @@
 """Our servers and genuine Consul servers in one WAN pool, and the members that they reject."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
@@ -16,11 +15,7 @@ from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.interop.test_cli import run
 from tests.support.agents import HASTY, WAN, TestAgent, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from simulations.peers import ConsulAgent
+lazy from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 

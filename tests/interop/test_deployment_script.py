@@ -1,7 +1,5 @@
 """Runs docs/examples/events/deploy.sh against real agents and a genuine Serf agent."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

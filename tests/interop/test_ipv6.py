@@ -1,12 +1,11 @@
 """Genuine Serf and Consul on IPv6 in one pool with ours (R-35)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 
@@ -21,14 +20,10 @@ from tests.support.own_network import run_in_own_network
 from tests.support.peers import collect_events, elected, user_events
 from tests.support.prerequisites import require_ipv6
 from tests.support.processes import output_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip import Cluster
-    from simulations.cluster import LocalAgent
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartConsul, StartOurs, StartSerf
+lazy from gossip import Cluster
+lazy from simulations.cluster import LocalAgent
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartConsul, StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

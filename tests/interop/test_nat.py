@@ -1,7 +1,5 @@
 """Genuine Serf and ours behind a NAT that renumbers source ports (R-08)."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.own_network import run_in_own_network

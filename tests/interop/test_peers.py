@@ -1,19 +1,15 @@
 """Tests the fixtures: genuine pools start within seconds and report their state."""
 
-from __future__ import annotations
-
 import base64
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from simulations.local.wait import eventually
 from simulations.peers import PeerMissingError, RpcError, find_peer
 from tests.support.peers import collect_events, elected, user_events
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.interop
 

@@ -1,7 +1,5 @@
 """Remembered addresses beside genuine Serf: as the member that returns, and as a stranger."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip import Cluster, Config, JoinError, MemberStatus

@@ -1,14 +1,13 @@
 """The genuine ``serf`` command line at an agent of ours, through Serf's RPC."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging
 import re
 import signal
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -16,11 +15,7 @@ from agent.logs.stream import LogEntry
 from agent.rpc.server import RpcServer
 from gossip import UserEvent
 from tests.support.agents import HASTY, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from tests.interop.conftest import StartSerf
+lazy from tests.interop.conftest import StartSerf
 
 pytestmark = pytest.mark.interop
 

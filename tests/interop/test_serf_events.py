@@ -1,22 +1,16 @@
 """User events between our agents and genuine Serf agents, under Serf's event names."""
 
-from __future__ import annotations
-
 import base64
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from simulations.local.wait import eventually
 from tests.support.agents import running
 from tests.support.peers import collect_events, user_events
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartSerf
-    from tests.support.agents import TestAgent
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartSerf
+lazy from tests.support.agents import TestAgent
 
 pytestmark = pytest.mark.interop
 

@@ -1,11 +1,9 @@
 """Event handlers get the same input from a genuine Serf agent and from ours."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import stat
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -13,11 +11,7 @@ from agent.model.watches import event_handler_plans
 from agent.watches.watcher import Watches
 from simulations.local.wait import eventually
 from tests.support.agents import running
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.interop.conftest import StartSerf
+lazy from tests.interop.conftest import StartSerf
 
 pytestmark = pytest.mark.interop
 

@@ -1,10 +1,9 @@
 """Key rotation in encrypted pools of our nodes and genuine Serf agents, led by either side."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -13,13 +12,9 @@ from gossip.driver.keyring_file import write_keyring
 from gossip.wire.address import join_host_port
 from gossip.wire.keyring import encode_key
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from gossip import Cluster
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartOurs, StartSerf
+lazy from gossip import Cluster
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

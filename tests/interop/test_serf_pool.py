@@ -1,7 +1,5 @@
 """Our nodes and genuine Serf agents in one pool: what either side does, the other sees."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import math
@@ -9,7 +7,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -18,11 +16,9 @@ from gossip.swim.detection import stall_clock
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
 from tests.support.peers import collect_events, events_of, user_events
-
-if TYPE_CHECKING:
-    from gossip import Cluster
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartOurs
+lazy from gossip import Cluster
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartOurs
 
 pytestmark = pytest.mark.interop
 

@@ -1,26 +1,21 @@
 """Queries and name conflicts between our nodes and genuine Serf agents, in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import stat
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import pytest
 
 from gossip import Cluster, NameConflictLost, QueryAck, QueryAnswer, QueryReceived
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from gossip import QueryReplies
-    from simulations.peers import SerfAgent
-    from tests.interop.conftest import StartOurs, StartSerf
+lazy from gossip import QueryReplies
+lazy from simulations.peers import SerfAgent
+lazy from tests.interop.conftest import StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

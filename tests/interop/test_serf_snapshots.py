@@ -1,10 +1,9 @@
 """Our nodes and genuine Serf start from each other's snapshot files and rejoin their pool."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -14,11 +13,7 @@ from gossip.wire.address import join_host_port
 from simulations.local.agent import our_agent
 from simulations.local.wait import eventually
 from tests.support.peers import collect_events, user_events
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 pytestmark = pytest.mark.interop
 

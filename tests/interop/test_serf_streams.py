@@ -1,19 +1,15 @@
 """Event streams of our agent and of a genuine one show the same coalesced events."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from agent.rpc.server import RpcServer
 from simulations.peers import SerfRpc
 from tests.support.agents import eventually, running
-
-if TYPE_CHECKING:
-    from simulations.peers.rpc import Record
-    from tests.interop.conftest import StartOurs, StartSerf
+lazy from simulations.peers.rpc import Record
+lazy from tests.interop.conftest import StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

@@ -1,12 +1,12 @@
 """Genuine peers see new tags after a restart and after a change at run time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable
+lazy from pathlib import Path
 
 import pytest
 
@@ -15,14 +15,9 @@ from gossip.wire.address import join_host_port
 from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
 from tests.support.processes import output_of
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from pathlib import Path
-
-    from gossip import Cluster
-    from simulations.local.ports import Ports
-    from tests.interop.conftest import StartConsul, StartOurs, StartSerf
+lazy from gossip import Cluster
+lazy from simulations.local.ports import Ports
+lazy from tests.interop.conftest import StartConsul, StartOurs, StartSerf
 
 pytestmark = pytest.mark.interop
 

@@ -1,13 +1,13 @@
 """Compares ``consul watch`` with ``gossip watch``, at a genuine agent and at ours."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import os
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -20,10 +20,6 @@ from tests.support.agents import running
 from tests.support.forwarding import SERVER
 from tests.support.peers import elected
 from tests.support.processes import output_of
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 pytestmark = pytest.mark.interop
 

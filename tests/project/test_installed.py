@@ -55,4 +55,4 @@ def test_help_and_completion_do_not_load_the_simulator():
 def test_without_fcntl_the_error_names_the_supported_system():
     done = python("import sys; sys.modules['fcntl'] = None; from gossip import Cluster")
 
-    assert "gossip.Cluster needs fcntl. Linux is supported" in done.stderr
+    assert "gossip needs fcntl. Linux is supported" in done.stderr

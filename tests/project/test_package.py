@@ -1,23 +1,18 @@
 """The package's metadata and its systemd unit."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil
 import subprocess
 import sys
 import tomllib
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 import gossip
 from agent.version import VERSION
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def numbers(version: str) -> list[int]:

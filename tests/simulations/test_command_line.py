@@ -1,12 +1,10 @@
 """Help texts, examples and error handling of ``python -m simulations``."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,9 +14,6 @@ from simulations.reports.document import Document
 from tests import ROOT
 from tests.support import internals
 from tests.support.pages import page
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PAGE = "".join(
     map(page, ("guide/simulations", "reference/plans", "reference/programs", "reference/sweeps"))

@@ -1,12 +1,10 @@
 """Kills, key rotation and CPU accounting in a pool of processes."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -20,9 +18,6 @@ from simulations.cluster.results.record import Record
 from simulations.local.agent import LocalAgent
 from simulations.local.ports import Ports
 from simulations.plans.plan import Plan, Step
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @pytest.fixture

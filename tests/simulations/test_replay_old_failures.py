@@ -1,7 +1,5 @@
 """A flight record replays the failures that a member restores and fetches."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

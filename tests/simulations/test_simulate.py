@@ -1,7 +1,5 @@
 """``python -m simulations simulate``: virtual time and processes in one report."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The event loop in virtual time: its clock, its machines, and what passes between them."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket
@@ -9,7 +7,8 @@ import time
 import weakref
 from contextvars import Context, ContextVar
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Coroutine
 
 import asyncio_dgram
 import pytest
@@ -18,9 +17,6 @@ from gossip import Cluster, Config, UserEvent
 from simulations.virtual import StalledError, VirtualLoop
 from simulations.virtual.loop import START
 from simulations.virtual.wires import MAX_BACKLOG
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
 
 
 def run[T](work: Callable[[VirtualLoop], Coroutine[Any, Any, T]], **settings: Any) -> T:

@@ -1,7 +1,5 @@
 """The agent as a child process, and what it prints."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -10,12 +8,9 @@ import time
 import urllib.error
 import urllib.request
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import signal
-    from collections.abc import Iterator
-    from pathlib import Path
+lazy import signal
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 __all__ = ["ANY_PORTS", "RUN", "STUCK_RESOLVER", "WITHOUT_UVLOOP", "Process", "client", "started"]
 

@@ -1,21 +1,16 @@
 """Pools of one server and one client, as processes, that genuine clients talk to."""
 
-from __future__ import annotations
-
 import base64
 import json
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import contextlib
+lazy from pathlib import Path
 
 from simulations.local.agent import ALIVE, LocalAgent
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    import contextlib
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 __all__ = [
     "ID",

@@ -1,7 +1,5 @@
 """Request bodies that release 0.1.0 or Consul's clients rely on, and the fields that we ignore."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 

@@ -5,8 +5,6 @@ runs as the given user. Names resolve only through a hosts file that the test wr
 are those of the test's environment.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shlex
@@ -14,14 +12,10 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from simulations.local.process import Process
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.cluster.network.machines import Machine
+lazy from simulations.cluster.network.machines import Machine
 
 __all__ = ["PROGRAMS", "Container", "as_user", "put", "usable_id"]
 

@@ -1,7 +1,5 @@
 """One random partition and its repair in virtual time, with every failure that was announced."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -1,17 +1,12 @@
 """Pools of `Cluster` on loopback, for tests of the driver."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from gossip import Cluster
+lazy from gossip import Cluster
 
 __all__ = ["address", "alive", "pool", "until_alive"]
 

@@ -3,8 +3,6 @@
 The default is T1. For more, run ``EFFORT=T2 pytest --timeout=0 tests/gossip/properties``.
 """
 
-from __future__ import annotations
-
 import os
 
 from hypothesis import settings

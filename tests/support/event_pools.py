@@ -1,7 +1,5 @@
 """Simulated pools whose members store their events, and what their logs hold."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from gossip.events import EventsMissed, UserEvent

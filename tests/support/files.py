@@ -1,16 +1,11 @@
 """Files and folders owned by another user, with or without root."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
+
+lazy import pytest
 
 from tests.support.prerequisites import can_give_files_away
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    import pytest
 
 STRANGER = 54321
 

@@ -1,10 +1,10 @@
 """Agents that forward to one another, for tests."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Callable
+lazy from contextlib import AbstractAsyncContextManager
 
 import pytest
 
@@ -15,10 +15,6 @@ from agent.http.routing import Router
 from agent.local.anti_entropy.schedule import Syncer
 from agent.pools.servers import Server
 from tests.support.agents import TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-    from contextlib import AbstractAsyncContextManager
 
 __all__ = [
     "KEY",

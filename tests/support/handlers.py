@@ -1,21 +1,16 @@
 """Runs handlers of events and queries beside an agent of `tests.support.agents`."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 from agent.decode import Body
 from agent.model.watches import event_handler_plans, watch_definition
 from agent.watches.watcher import Watches
 from gossip import QueryAnswer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from agent.model.watches import Plan
-    from tests.support.agents import TestAgent
+lazy from agent.model.watches import Plan
+lazy from tests.support.agents import TestAgent
 
 __all__ = ["answers", "handling", "query_watch"]
 

@@ -13,17 +13,14 @@ import types
 from collections import Counter
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from unittest.mock import patch
+lazy from collections.abc import Callable
 
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
 from agent.http.guard import Caller
 from tests.agent.released.machines import new_machines
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 WORD = "zebra"
 """The name of whatever a write makes or deletes. Binary files are compared by counting it."""

@@ -5,21 +5,16 @@ A host is a network namespace with one of the how-to's addresses, its own loopba
 next command waits until it answers and has joined its seeds.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.local.process import Process
 from tests import ROOT
 from tests.support.prerequisites import require_namespaces, require_program
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 LIMIT = 200
 """Timeout of one how-to, in seconds. Most take ten."""

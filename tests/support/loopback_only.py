@@ -3,8 +3,6 @@
 It sees Python's `socket` module in the test's process, but neither uvloop nor other programs.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

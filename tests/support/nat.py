@@ -4,10 +4,8 @@ Each new flow gets a random source port. Replies to that port are translated bac
 router.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING
+lazy import socket
 
 from simulations.local.nftables import (
     APPEND,
@@ -21,9 +19,6 @@ from simulations.local.nftables import (
     nest,
     number,
 )
-
-if TYPE_CHECKING:
-    import socket
 
 __all__ = ["FIRST_PORT", "LAST_PORT", "rewrite_source_ports"]
 

@@ -9,8 +9,6 @@
 A namespace applies to a whole process, so the tests run in a child process.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

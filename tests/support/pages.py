@@ -1,7 +1,5 @@
 """The project's documentation, and the programs and commands that it shows."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,8 +1,7 @@
 """Pools in virtual time for tests of the core: a `World` with shortcuts."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from gossip.events import MemberStatus
 from simulations.world.host import Host
@@ -10,10 +9,7 @@ from simulations.world.network import Weather
 from simulations.world.trace import Trace
 from simulations.world.world import MAX_BACKLOG, Asked, World
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    type Cut = Callable[[Host, Host], bool]
+type Cut = Callable[[Host, Host], bool]
 
 __all__ = ["Asked", "Host", "Pool"]
 

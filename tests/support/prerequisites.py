@@ -4,8 +4,6 @@ Each one is found by trying it. The user ID says little: root in a container may
 namespaces, and other users often may.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shlex
@@ -14,7 +12,8 @@ import socket
 import subprocess
 import sys
 import tempfile
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
+lazy from pathlib import Path
 
 import pytest
 
@@ -28,9 +27,6 @@ from tests import ROOT
 from tests.support import no_namespaces
 from tests.support.shared import once
 from tests.support.tiers import system_only
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _NAMESPACE = """
 import sys

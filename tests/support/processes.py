@@ -1,16 +1,11 @@
 """Helpers for the child processes of tests."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tests.support.agents import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["SIMULATE_WITHOUT_PLOTS", "has_in_order", "is_alive", "output_of", "pid_in"]
 

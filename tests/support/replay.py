@@ -34,8 +34,6 @@ that differ between runs. The first answer that shows a name sets it, every late
 Members that a transcript does not mention are allowed in an answer.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import http.client
@@ -47,10 +45,8 @@ import time
 import urllib.parse
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
+from typing import Any
+lazy from collections.abc import Collection
 
 type Json = Any
 type Names = dict[str, str | int]

@@ -1,7 +1,5 @@
 """Hypothesis strategies: values within the wire's limits, messages, and damaged bytes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import strategies as st

@@ -1,17 +1,12 @@
 """Small plans, made-up runs and the files of sweeps."""
 
-from __future__ import annotations
-
 import csv
 import json
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from simulations.sweep.grid import Grid, Source
 from simulations.sweep.results import Results
 from simulations.sweep.values import parse_vary
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["PLAN", "grid_of", "results_of", "rows_in", "write_plan"]
 

@@ -1,17 +1,13 @@
 """Certificates for tests, made when they run."""
 
-from __future__ import annotations
-
 import datetime as dt
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
+lazy from pathlib import Path
 
 from agent.config.blocks import TlsSettings
 from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["PROVED", "Certificates"]
 

@@ -1,14 +1,10 @@
 """Coroutines whose timers take no time, on the simulator's event loop."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Coroutine
 
 from simulations.virtual import VirtualLoop
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
 
 __all__ = ["in_virtual_time"]
 

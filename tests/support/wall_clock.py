@@ -1,15 +1,10 @@
 """A fake wall clock. The monotonic clock is unaffected (R-10)."""
 
-from __future__ import annotations
-
 import itertools
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import pytest
+lazy import pytest
 
 __all__ = ["TEN_YEARS", "jumps", "set_wall_clock"]
 

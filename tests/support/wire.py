@@ -1,21 +1,16 @@
 """Helpers for wire tests: recorded vectors, codecs and constructed LZW data."""
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 from gossip.wire.keyring import Keyring
 from gossip.wire.packet import PacketCodec
 from gossip.wire.stream import StreamCodec, StreamReader
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.wire.messages import Message
+lazy from gossip.wire.messages import Message
 
 DATA = ROOT / "tests" / "data"
 KEY = bytes(range(32))

@@ -7,12 +7,11 @@ Of several keys, the first encrypts. About 30 s after a member has failed or lef
 known, and a plain memberlist pool omits it. There is no passive or read-only member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Sequence
 
 from agent.commands.inspect.problems import Problem, may_pass, problems_of
 from agent.commands.inspect.questions import Questions
@@ -25,12 +24,8 @@ from agent.model.fail_tag import FAIL_TAG, keys_in
 from gossip.errors import ConfigError, WireError
 from gossip.wire.address import parse_seed
 from gossip.wire.values import decode_tags
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from agent.commands.inspect.views import Record
-    from agent.commands.support.base import Context
+lazy from agent.commands.inspect.views import Record
+lazy from agent.commands.support.base import Context
 
 __all__ = ["COMMAND", "inspect"]
 

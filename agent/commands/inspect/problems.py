@@ -1,17 +1,12 @@
 """Turns the answers of a survey into sentences about what is wrong."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Collection, Iterable, Iterator
 
 from gossip.swim.detection.tcp_only import some_of
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from agent.commands.inspect.survey import Contact, Survey
-    from agent.commands.inspect.views import Pool, Record
+lazy from agent.commands.inspect.survey import Contact, Survey
+lazy from agent.commands.inspect.views import Pool, Record
 
 __all__ = ["Problem", "may_pass", "problems_of"]
 

@@ -8,13 +8,11 @@ retransmissions. Serf and Consul log each connection at debug level, and warn of
 another node than the one listed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.errors import WireError
 from gossip.system.sockets import write_if_open
@@ -23,12 +21,8 @@ from gossip.wire.limits import STREAM_DECOMPRESSED_MAX, STREAM_SLICE
 from gossip.wire.messages import Ack, ErrorReply, MessageType, Ping, PushPull, decode_message
 from gossip.wire.packet import PacketCodec
 from gossip.wire.stream import StreamCodec, StreamReader
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.wire.address import Address
-    from gossip.wire.messages import Message
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.messages import Message
 
 __all__ = ["NoAnswerError", "Questions"]
 

@@ -1,22 +1,16 @@
 """One look at a pool: read the views at the given addresses, then ask the live members in them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from zlib import crc32
+lazy from collections.abc import Callable, Sequence
 
 from agent.commands.inspect.questions import NoAnswerError
 from agent.commands.inspect.views import Pool, Record, View, pools_of, records_of
 from gossip.system.resolve import MAX_RESOLVED, Resolver
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from agent.commands.inspect.questions import Questions
-    from gossip.wire.address import Address
+lazy from agent.commands.inspect.questions import Questions
+lazy from gossip.wire.address import Address
 
 __all__ = ["Contact", "Survey"]
 

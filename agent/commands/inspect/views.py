@@ -1,23 +1,18 @@
 """Views, which are the member lists of single nodes, and the pools that they describe."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator
 
 from gossip.errors import WireError
 from gossip.wire.address import format_address, is_usable, join_host_port
 from gossip.wire.messages import NodeState
 from gossip.wire.serf import SerfType
 from gossip.wire.state import decode_state
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from gossip.wire.address import Address
-    from gossip.wire.messages import PushPull
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.messages import PushPull
 
 __all__ = ["Pool", "Record", "View", "pools_of", "records_of"]
 

@@ -1,20 +1,15 @@
 """The program that runs under a lock."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
 import sys
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.process import watchdog
 from agent.process.watchdog import now, signal_group
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["POLL_INTERVAL", "Child"]
 

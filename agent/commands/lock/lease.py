@@ -1,19 +1,14 @@
 """The session behind a lock, renewed in the background."""
 
-from __future__ import annotations
-
 import json
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.commands.support.client import ApiError, segment
 from agent.durations import format_duration
 from agent.process.watchdog import now
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from agent.commands.support.client import Client
+lazy from agent.commands.support.client import Client
 
 __all__ = ["REQUEST_TIMEOUT", "Lease"]
 

@@ -1,16 +1,10 @@
 """Collects doubts, such as what ``-healthy`` could not see, so that "Done" never lacks them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.commands.rollout.turn import answers
 from agent.commands.support.receipts import listed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.deploy.verdict import ObservedState
+lazy from agent.deploy.verdict import ObservedState
 
 __all__ = ["Doubts"]
 

@@ -1,7 +1,5 @@
 """What a rollout asks of its driver: requests to send, a time to wait, and lines to show."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, NamedTuple

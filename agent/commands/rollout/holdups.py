@@ -4,19 +4,13 @@ The words are the agent's, which names a check only to a token that may read it.
 can hold secrets, so a rollout never shows it. `gossip explain` does, to a token that may read it.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping
 
 from agent.commands.support.receipts import listed
 from agent.deploy.verdict import UNHEALTHY
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from agent.commands.rollout.turn import Turn
-    from agent.deploy.verdict import ObservedState
+lazy from agent.commands.rollout.turn import Turn
+lazy from agent.deploy.verdict import ObservedState
 
 __all__ = ["Holdups"]
 

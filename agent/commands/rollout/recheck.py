@@ -10,10 +10,8 @@ turns, as many as fit one request or one batch, and all are asked only before th
 A check that is critical while its service or node is in maintenance gives only a warning.
 """
 
-from __future__ import annotations
-
 from itertools import islice
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from agent.commands.rollout.effects import Pause
 from agent.commands.rollout.holdups import Holdups
@@ -21,15 +19,11 @@ from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS, SHORT_WAIT
 from agent.commands.rollout.turn import answers
 from gossip.wire.receipt import ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from agent.commands.rollout.effects import Waiting
-    from agent.commands.rollout.remote import Remote
-    from agent.commands.rollout.report import Report
-    from agent.commands.rollout.turn import Turn
-    from gossip.wire.report import RolloutOptions
+lazy from agent.commands.rollout.effects import Waiting
+lazy from agent.commands.rollout.remote import Remote
+lazy from agent.commands.rollout.report import Report
+lazy from agent.commands.rollout.turn import Turn
+lazy from gossip.wire.report import RolloutOptions
 
 __all__ = ["Recheck"]
 

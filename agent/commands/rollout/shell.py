@@ -1,13 +1,8 @@
 """Writes a command as one printable line, from which bash reads the same bytes again."""
 
-from __future__ import annotations
-
 import os
 import shlex
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+lazy from collections.abc import Iterable
 
 __all__ = ["pastable"]
 

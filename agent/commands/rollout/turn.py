@@ -12,18 +12,14 @@ member can become `unhealthy`, `silent` or `down` after its batch; see
 `agent.commands.rollout.recheck`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.deploy.verdict import MISSING, NO_HANDLER, OUTCOMES, UNHEALTHY, DesiredState, judge
 from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
-
-if TYPE_CHECKING:
-    from agent.deploy.verdict import ObservedState
-    from gossip.wire.report import RolloutOptions
+lazy from agent.deploy.verdict import ObservedState
+lazy from gossip.wire.report import RolloutOptions
 
 __all__ = ["BAD", "LASTING", "NOT_STARTED", "Turn", "answers"]
 

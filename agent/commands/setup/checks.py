@@ -1,14 +1,12 @@
 """Compare valid settings with this machine: its addresses, its programs and its stored pool."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import shutil
 import socket
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from agent.commands.setup import service
 from agent.commands.support.base import CommandError
@@ -16,13 +14,9 @@ from agent.config.addresses import UNIX
 from gossip.datadir.owner import Owner
 from gossip.system.paths import exists
 from gossip.system.records import from_data, read_line
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from agent.commands.setup.files import File
-    from agent.config.schema import AgentConfig
-    from agent.flags import ParsedFlags
+lazy from agent.commands.setup.files import File
+lazy from agent.config.schema import AgentConfig
+lazy from agent.flags import ParsedFlags
 
 __all__ = ["check_same_pool", "check_start", "flag_warnings", "handler_warnings", "owner_warnings"]
 

@@ -4,14 +4,14 @@ The private key, its certificate and the CA's certificate share one file, so tha
 cannot leave parts that do not match. The job's copy of the CA is taken from that file.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import secrets
 import shlex
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator, Sequence
+lazy from pathlib import Path
 
 from agent.commands.setup.address import is_written_in
 from agent.commands.setup.files import File
@@ -25,12 +25,7 @@ from agent.tls.https import names_in
 from gossip.errors import ConfigError
 from gossip.system.sockets import own_ip
 from gossip.wire.address import join_host_port, plain_ip
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["ci_files", "ci_warnings"]
 

@@ -4,22 +4,18 @@ No file is ever replaced. Each appears whole and with its final mode, so an inte
 repeated.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator, Sequence
+lazy from pathlib import Path
 
 from agent.commands.support.base import CommandError
 from gossip.system.files import create_private, remove_unfinished, sync_file, sync_folder
 from gossip.system.paths import exists, is_file
 from gossip.system.texts import decode_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from pathlib import Path
 
 __all__ = ["File", "create", "is_in_place", "missing_files", "remove_second_links"]
 
@@ -27,7 +23,7 @@ __all__ = ["File", "create", "is_in_place", "missing_files", "remove_second_link
 class File(NamedTuple):
     """A file that should exist. The text of a secret one is never shown."""
 
-    path: Path
+    path: "Path"
     text: str
     is_secret: bool = False
 

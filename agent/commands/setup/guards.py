@@ -3,12 +3,11 @@
 Each has a file of its own, so that a later run can add one without changing another.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy from collections.abc import Iterator, Sequence
+lazy from pathlib import Path
 
 from agent.commands.setup.files import File, is_in_place
 from agent.commands.setup.hcl_text import to_hcl
@@ -20,13 +19,8 @@ from agent.config.parse import parse
 from agent.model.watches import is_url
 from gossip.system.paths import exists
 from gossip.system.texts import decode_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
-    from agent.flags import ParsedFlags
+lazy from agent.config.schema import AgentConfig
+lazy from agent.flags import ParsedFlags
 
 __all__ = [
     "checked_units",

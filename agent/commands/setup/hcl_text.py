@@ -1,13 +1,8 @@
 """Write values as HCL that `agent.config.hcl` reads back unchanged."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 __all__ = ["to_hcl"]
 

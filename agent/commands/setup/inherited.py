@@ -1,9 +1,8 @@
 """What a new pool would take over from settings that are already there, as on a cloned image."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator, Sequence
 
 from agent.commands.setup.files import missing_files
 from agent.commands.support.base import CommandError
@@ -11,12 +10,8 @@ from agent.config.files import config_files
 from agent.config.layers import Layers
 from agent.config.settings import DECLARED
 from gossip.system.paths import exists, matching, may_exist
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from agent.commands.setup.files import File
-    from agent.config.schema import AgentConfig
+lazy from agent.commands.setup.files import File
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["inherited_warnings", "missing_for_pool"]
 

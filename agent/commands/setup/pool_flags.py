@@ -1,16 +1,10 @@
 """Which flags of ``gossip init`` the next machine of the pool needs too."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from agent.config.parse import SECRET_FLAGS
 from gossip.system.discovery.forms import Source
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.flags import ParsedFlags
+lazy from agent.flags import ParsedFlags
 
 __all__ = ["pool_flags", "unrepeated_flags"]
 

@@ -3,12 +3,10 @@
 The caller's ``CONSUL_HTTP_*`` variables are ignored, because they may name an agent of another pool.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import chdir
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.commands.setup.service import CONFIG_DIR, DATA_DIR
 from agent.commands.support.base import CommandError
@@ -20,9 +18,7 @@ from agent.config.schema import AgentConfigError
 from agent.daemon import handler_socket
 from gossip.system.paths import may_exist
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = [
     "await_agent",

@@ -5,8 +5,6 @@ of the examples' names. `service_files` and `check_machine` change nothing. `cre
 `start` skip what is already done, so an interrupted ``gossip init`` can be repeated.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pwd
@@ -18,15 +16,12 @@ import sysconfig
 import textwrap
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 from agent.commands.setup.files import File, is_in_place
 from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 from gossip.system.paths import exists, is_file, is_folder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
 
 __all__ = [
     "CONFIG_DIR",

@@ -4,13 +4,12 @@ Values are written as they were typed, so an address template is still expanded 
 agent's parser reads first the flags and then the planned files, and both must give the same result.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Iterator, Mapping
 
 from agent.commands.keygen import new_key
 from agent.commands.setup.address import (
@@ -33,13 +32,9 @@ from agent.secrets.in_flags import SecretFlags
 from gossip.system.discovery.forms import Source
 from gossip.system.paths import exists
 from gossip.system.texts import decode_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from agent.commands.setup.invitation import Invitation
-    from agent.config.schema import AgentConfig
-    from agent.flags import ParsedFlags
+lazy from agent.commands.setup.invitation import Invitation
+lazy from agent.config.schema import AgentConfig
+lazy from agent.flags import ParsedFlags
 
 __all__ = ["plan_settings", "settings_without_ci"]
 

@@ -1,21 +1,15 @@
 """Positional arguments: subcommands, programs, and data given as text, ``@file`` or ``-``."""
 
-from __future__ import annotations
-
 import os
 import sys
+lazy from collections.abc import Mapping, Sequence
+lazy from typing import BinaryIO
 
 from agent.commands.support.base import CommandError
 from agent.flags import UsageError
 from agent.secrets.in_flags import STDIN
+lazy from agent.commands.support.base import Context
 lazy from gossip.system.texts import decode_text
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import BinaryIO
-
-    from agent.commands.support.base import Context
 
 __all__ = ["command_line", "read_data", "read_text", "subcommand"]
 

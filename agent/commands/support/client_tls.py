@@ -1,18 +1,13 @@
 """TLS for the HTTP client, imported only when an address needs it."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import socket
 
 from agent.net.tls import make_context, order_problem, split_pem
 from gossip.system.paths import ABSENT, is_file
 lazy from gossip.system.texts import decode_text
-
-if TYPE_CHECKING:
-    import socket
 
 __all__ = ["TlsFileError", "tls_context", "tls_problem", "wrap"]
 

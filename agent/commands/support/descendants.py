@@ -7,18 +7,13 @@ A daemon, which has lost its parent or has its own session, is left alone. Witho
 ``/proc``, only the child itself is known.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time
+lazy import subprocess
+lazy from collections.abc import Callable
 
 from agent.process.table import processes_in_session
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Callable
 
 __all__ = ["END_TIMEOUT", "POLL_INTERVAL", "end"]
 

@@ -4,17 +4,12 @@ A command's help explains its own flags first. It only names the connection flag
 same for every command that talks to an agent. The topic explains those once.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Iterable, Iterator
 
 from agent.commands.support.base import CONNECTION_FLAGS
 from agent.flags import FORMAT, wrap
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from agent.commands.support.base import Command
-    from agent.flags import Flag
+lazy from agent.commands.support.base import Command
+lazy from agent.flags import Flag
 
 __all__ = ["command_help", "connection_help"]
 

@@ -1,7 +1,5 @@
 """Signal handling for commands that must not leave a child process behind."""
 
-from __future__ import annotations
-
 import signal
 from typing import Any, Self
 

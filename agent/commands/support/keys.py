@@ -1,17 +1,12 @@
 """The flags that give a command the keys and the label of a pool."""
 
-from __future__ import annotations
-
 from string import hexdigits
-from typing import TYPE_CHECKING
 
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import file_flag, read_secret_lines
 from gossip.wire.keyring import KeyringError, decode_key
 from gossip.wire.limits import KEY_SIZES
-
-if TYPE_CHECKING:
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = ["POOL_FLAGS", "read_keys"]
 

@@ -1,18 +1,12 @@
 """Requests to ``/v1/kv``, for ``gossip kv`` and ``gossip lock``."""
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from urllib.parse import quote
+lazy from collections.abc import Mapping
+lazy from typing import Any
 
 from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from agent.commands.support.client import Client, Response
+lazy from agent.commands.support.client import Client, Response
 
 __all__ = ["MAX_UINT64", "KvClient", "decode_base64", "key_problem", "value_of"]
 

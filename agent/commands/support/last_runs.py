@@ -1,13 +1,9 @@
 """Words the last runs in a member's explanation, for ``explain`` and ``top``."""
 
-from __future__ import annotations
+lazy from typing import Any
 
 from agent.commands.support.moments import local_moment
 from agent.commands.support.payloads import quoted_payload
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 __all__ = ["run_text"]
 

@@ -4,24 +4,18 @@ The command counts the member list itself. An older agent or Consul would ignore
 asks it to count, and its 200 would look like success.
 """
 
-from __future__ import annotations
-
 import time
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import WAIT, is_transient
 from agent.durations import parse_duration
 from agent.flags import UsageError
 from agent.watches.pacing import pause_after
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
-    from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
-    from agent.flags import ParsedFlags
+lazy from agent.commands.support.base import Context
+lazy from agent.commands.support.client import Client
+lazy from agent.flags import ParsedFlags
 
 __all__ = ["read_goal", "wait_for_list"]
 

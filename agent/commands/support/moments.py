@@ -1,13 +1,8 @@
 """Shows the API's timestamps in the reader's time zone."""
 
-from __future__ import annotations
-
+lazy from collections.abc import Mapping
 lazy from datetime import datetime, timedelta
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
+lazy from typing import Any
 
 __all__ = ["absence_notes", "length_of", "local_moment", "spoken_moment"]
 

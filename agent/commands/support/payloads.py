@@ -1,7 +1,5 @@
 """Shows the payloads of events, which the API gives in base64."""
 
-from __future__ import annotations
-
 import base64
 
 __all__ = ["payload_text", "quoted_payload", "short_payload"]

@@ -1,14 +1,9 @@
 """What the client does about proxies: lost queries, redirects, and the variables that it ignores."""
 
-from __future__ import annotations
-
 import os
 import re
 from urllib.parse import quote
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 __all__ = ["LOST_QUERY", "QUERY_HEADER", "needed_parameters", "redirect_target", "unused_proxy"]
 

@@ -1,16 +1,11 @@
 """Helpers for commands that read the catalog: filter flags and check states."""
 
-from __future__ import annotations
+lazy from collections.abc import Iterable
+lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, printable
 from agent.flags import Flag, UsageError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from typing import Any
-
-    from agent.commands.support.base import Context
+lazy from agent.commands.support.base import Context
 
 __all__ = [
     "DATACENTER_FLAGS",

@@ -1,20 +1,14 @@
 """Generate the documentation's reference of commands from their definitions."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Iterator
 
 from agent.commands import COMMANDS, JOBS
 from agent.commands.support.base import FORMAT, HTTP_FLAGS, command_of
 from agent.config.parse import AGENT_FLAGS
 from agent.manual import Generated, escaped, table
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from agent.commands.support.base import Command
-    from agent.flags import Flag
+lazy from agent.commands.support.base import Command
+lazy from agent.flags import Flag
 
 __all__ = ["REFERENCE"]
 

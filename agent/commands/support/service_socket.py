@@ -7,8 +7,6 @@ A socket's path crosses network namespaces, but 127.0.0.1 does not. A command th
 isolated with ``unshare -n`` means the agent in its own namespace, even if that is not running yet.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 

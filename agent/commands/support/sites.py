@@ -4,16 +4,11 @@ They add to answers that must stay Consul's. A hint whose facts cannot be read i
 it never changes a command's output or status.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from agent.commands.support.servers import UNREADABLE, is_client, read_agent, run_on_server
 from agent.flags import suggest
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from agent.commands.support.client import Client
+lazy from agent.commands.support.client import Client
 
 __all__ = ["datacenters_of", "local_history_hint", "no_path_hint"]
 

@@ -1,13 +1,9 @@
 """Words the past troubles in a member's explanation, for ``explain``."""
 
-from __future__ import annotations
+lazy from collections.abc import Iterator
+lazy from typing import Any
 
 from agent.commands.support.moments import length_of, local_moment
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
 
 __all__ = ["trouble_lines"]
 

@@ -1,17 +1,12 @@
 """The error for a name that the LAN pool lacks. It may belong to another datacenter."""
 
-from __future__ import annotations
+lazy from collections.abc import Iterable
 
 from agent.commands.support.requests import known, unknown
 from agent.commands.support.servers import is_client, run_on_server
 from agent.commands.support.sites import datacenters_of
 from agent.flags import as_argument
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.commands.support.client import Client
+lazy from agent.commands.support.client import Client
 
 __all__ = ["unknown_here"]
 

@@ -1,7 +1,5 @@
 """Fits text from the network into terminal cells. Control characters become escapes."""
 
-from __future__ import annotations
-
 import sys
 from unicodedata import category, east_asian_width
 

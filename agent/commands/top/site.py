@@ -10,18 +10,14 @@ Times are those of the wall clock, which goes on while a laptop sleeps.
 In the web UI, silent datacenters delay the lines of the others.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from agent.commands.support.moments import local_moment
 from agent.pools.phrases import MAX_NAMES, shorten
-
-if TYPE_CHECKING:
-    from agent.commands.support.client import ApiError
+lazy from agent.commands.support.client import ApiError
 
 __all__ = ["SERF", "TONES", "Answer", "Site", "Summary", "is_reachable", "unread"]
 

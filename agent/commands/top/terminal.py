@@ -1,7 +1,5 @@
 """A full-screen terminal through ANSI sequences. Only changed lines are sent."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import re
@@ -11,10 +9,9 @@ import sys
 import termios
 import tty
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
-if TYPE_CHECKING:
-    from agent.commands.top.frames import Line
+lazy from agent.commands.top.frames import Line
 
 __all__ = ["Terminal"]
 

@@ -5,8 +5,6 @@ became of that turn, so a resumed rollout would take it for a member that the ev
 the agent that saw the receipt knows better, and only until it restarts.
 """
 
-from __future__ import annotations
-
 __all__ = ["IdleWorkers"]
 
 MAX_WORKERS = 4096

@@ -1,15 +1,9 @@
 """The stored options of a rollout, as the flags that would give them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.durations import format_duration
 from agent.events.retained import flags_of
 from gossip.wire.retained import EventSelector
-
-if TYPE_CHECKING:
-    from gossip.wire.report import RolloutOptions
+lazy from gossip.wire.report import RolloutOptions
 
 __all__ = ["EVERYBODY", "flags_for"]
 

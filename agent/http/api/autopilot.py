@@ -4,10 +4,8 @@ A server's ``Problem`` names causes such as a disk error, a lost store or a seco
 empty for a server that does not answer.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.decode import Body
 from agent.durations import format_duration
@@ -18,10 +16,8 @@ from agent.pools.servers import Server, server_of
 from agent.version import release_of
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.monitoring.monitor import Monitor
+lazy from agent.agent import Agent
+lazy from agent.monitoring.monitor import Monitor
 
 __all__ = ["check_servers", "routes"]
 

@@ -1,10 +1,8 @@
 """``/v1/agent/check``: this agent's checks, and node maintenance, which is a check too."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from operator import attrgetter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Iterable
 
 from agent.decode import Body
 from agent.durations import format_duration, parse_duration
@@ -28,11 +26,7 @@ from agent.local.maintenance import NODE_CHECK, maintain_node
 from agent.model.definitions import check_definition, status_of
 from agent.model.entries import Status
 from agent.pools.own_absence import MAX_HOLD
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
-
-    from agent.model.definitions import CheckDefinition
+lazy from agent.model.definitions import CheckDefinition
 
 __all__ = ["check_scripts", "parse_enable", "reason_of", "routes"]
 

@@ -4,8 +4,6 @@ The leader keeps the coordinates from ``/v1/coordinate/update`` in memory only, 
 the node is deregistered or a probe brings a newer one.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any
 

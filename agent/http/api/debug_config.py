@@ -4,20 +4,16 @@ Keys of unsupported features are omitted, except for the few that tools read to 
 is off. Secrets are shown as ``hidden``, whether or not they are set.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.config.addresses import UNIX
 from agent.durations import format_duration
 from agent.version import API_LEVEL, REVISION
 from gossip.system.discovery.forms import shown_seed
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from agent.config.blocks import TelemetrySettings
-    from agent.config.schema import GossipTuning
-    from agent.monitoring.monitor import Monitor
+lazy from agent.config.blocks import TelemetrySettings
+lazy from agent.config.schema import GossipTuning
+lazy from agent.monitoring.monitor import Monitor
 
 __all__ = ["debug_config"]
 

@@ -3,17 +3,12 @@
 Each entry caches its JSON text, so long lists are assembled from ready-made parts.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from agent.http.answers import json_text
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.model.entries import CheckEntry, Entry, NodeEntry, ServiceEntry
-    from agent.store.catalog import Instance
+lazy from agent.model.entries import CheckEntry, Entry, NodeEntry, ServiceEntry
+lazy from agent.store.catalog import Instance
 
 __all__ = [
     "check_data",

@@ -4,12 +4,9 @@ A client asks with `FOR_EVENT` at ``/v1/catalog/datacenters``. Requests are neve
 Consul server, so the server that answers knows that parameter.
 """
 
-from __future__ import annotations
+from typing import TypedDict
 
-from typing import TYPE_CHECKING, TypedDict
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
+lazy from agent.agent import Agent
 
 __all__ = ["FOR_EVENT", "Targets", "targets_of"]
 

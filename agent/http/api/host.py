@@ -1,20 +1,16 @@
 """``/v1/agent/host``: information about the machine, in Consul's format."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 lazy import platform
+lazy from collections.abc import Iterator
 
 from agent.http.access import reads
 from agent.http.endpoint import Call, Methods, Reply, Route
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["routes"]
 

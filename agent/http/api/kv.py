@@ -1,11 +1,10 @@
 """``/v1/kv``: keys, and the locks on them."""
 
-from __future__ import annotations
-
 import re
 from binascii import b2a_base64
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlencode
+lazy from collections.abc import Sequence
 
 from agent.acl.needs import may_read
 from agent.acl.rights import Need, Rights
@@ -23,9 +22,6 @@ from agent.http.routing import Target
 from agent.model.entries import KeyEntry, key_problem
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, KeyOperation
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["key_json", "read_limited", "routes"]
 

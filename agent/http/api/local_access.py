@@ -4,9 +4,7 @@ A check belongs to its service, if it has one, and otherwise to the node. A regi
 permission for the entries it replaces, or a token could take over a service by reusing its ID.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.acl.needs import to_write
 from agent.acl.rights import Need, Rights
@@ -16,12 +14,8 @@ from agent.http.access import own_node
 from agent.http.endpoint import Access
 from agent.http.error_responses import HttpError
 from agent.model.definitions import CheckDefinition, check_definition, service_definition
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.http.endpoint import Call
-    from agent.model.entries import CheckEntry
+lazy from agent.http.endpoint import Call
+lazy from agent.model.entries import CheckEntry
 
 __all__ = [
     "CHANGE_CHECK",

@@ -4,9 +4,7 @@ This is for load balancers: 200 passing, 429 warning, 503 critical or in mainten
 The worst check of the service and its node decides. Among services of one name, the worst decides.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.http.access import in_path, reads
 from agent.http.api.entries import check_shown, service_shown
@@ -17,10 +15,8 @@ from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError, escaped
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from agent.local.checks import Check
-    from agent.local.state import LocalService, LocalState
+lazy from agent.local.checks import Check
+lazy from agent.local.state import LocalService, LocalState
 
 __all__ = ["routes"]
 

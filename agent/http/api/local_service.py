@@ -4,8 +4,6 @@ Local services have no index. A client passes the hash of its copy instead, and 
 service changes or is removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from hashlib import blake2b
 

@@ -1,22 +1,16 @@
 """What the member list, the readiness probe and the scrape targets share: whom a read selects."""
 
-from __future__ import annotations
-
 import re
 from operator import attrgetter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Hashable, Sequence
 
 from agent.delivery.selectors import Selector, SelectorError
 from agent.http.access import lists
 from agent.http.error_responses import HttpError, refuse_stray_token
 from agent.http.guard import Guard
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Sequence
-
-    from agent.http.endpoint import Call
-    from agent.pools.pool import Pool
-    from gossip.events import Member
+lazy from agent.http.endpoint import Call
+lazy from agent.pools.pool import Pool
+lazy from gossip.events import Member
 
 __all__ = [
     "EXACT_SELECTORS",

@@ -1,7 +1,5 @@
 """``/v1/agent/metrics``: Consul's JSON, or Prometheus's text."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.http.access import own_node, reads

@@ -1,7 +1,5 @@
 """``/v1/agent/notify/test``: try the receivers of notifications."""
 
-from __future__ import annotations
-
 from agent.http.access import own_node, writes
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.monitoring.notifications.trial import send_tests

@@ -5,11 +5,8 @@ client's request repeats it to one server in each other datacenter. Those server
 own LAN pool only, including any errors. Listing reveals the keys, so it is guarded like a write.
 """
 
-from __future__ import annotations
-
 import logging
 import re
-from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
@@ -21,9 +18,7 @@ from agent.http.guard import proxy_header
 from agent.http.query import parse_truth
 from agent.logs.lines import Value
 from gossip.wire.keyring import KeyringError, decode_key
-
-if TYPE_CHECKING:
-    from gossip.keys.manager import KeyOperation
+lazy from gossip.keys.manager import KeyOperation
 
 __all__ = ["routes"]
 

@@ -36,11 +36,8 @@ The finer rules of the fields are:
 * The overview never starts a comparison for ``Agreement``. ``Score`` is 0 until it has lasted 10 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.acl.rights import ALL_NODES
 from agent.http.access import own_node, reads
@@ -51,9 +48,7 @@ from agent.http.reading import store_of
 from agent.monitoring.overview import Overview, Shows, round_trip
 from agent.monitoring.reach import lone_warning
 from agent.monitoring.survey import CATALOG_PATH, WAN_PATH, Report
-
-if TYPE_CHECKING:
-    from agent.pools.pool import Pool
+lazy from agent.pools.pool import Pool
 
 __all__ = ["pool_of", "report_for", "routes", "visible_members"]
 

@@ -1,19 +1,14 @@
 """Ends a query early once all expected replies have arrived, and judges its result."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Mapping, Sequence
 
 from gossip.events import MemberStatus, QueryAck
 from gossip.patterns import compile_pattern, searches
 from gossip.wire.query_outcome import QueryState
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping, Sequence
-
-    from gossip.calls.queries import QueryReplies
-    from gossip.events import Member, QueryReply
-    from gossip.wire.query_outcome import QueryOutcome
+lazy from gossip.calls.queries import QueryReplies
+lazy from gossip.events import Member, QueryReply
+lazy from gossip.wire.query_outcome import QueryOutcome
 
 __all__ = ["Expected"]
 

@@ -1,7 +1,5 @@
 """The access of lists from the store. It is apart because it imports the store's types."""
 
-from __future__ import annotations
-
 from agent.acl.needs import may_read
 from agent.http.endpoint import Access
 

@@ -1,10 +1,8 @@
 """``/v1/agent/ready``: the route of a readiness probe, which can also wait for members."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.http.access import OPEN, authorize
 from agent.http.api.member_selection import (
@@ -20,12 +18,8 @@ from agent.http.error_responses import HttpError, escaped
 from agent.http.query import blocking
 from agent.pools.headcount import Headcount
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.pools.pool import Pool
-    from gossip.events import Member
+lazy from agent.pools.pool import Pool
+lazy from gossip.events import Member
 
 __all__ = ["routes", "why_not_ready"]
 

@@ -1,7 +1,5 @@
 """``/v1/agent/record``: the flight recorder's file."""
 
-from __future__ import annotations
-
 from agent.http.access import MANAGEMENT
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError

@@ -4,25 +4,20 @@ While any reader waits, one task follows `RetainedEvents`. It wakes the readers 
 changed, and each of those compares its own answer. An event that is not retained costs them nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 from agent.delivery.answers import NOT_JOINED
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from agent.agent import Agent
-    from gossip.retained.retained_events import RetainedEvents
-    from gossip.wire.retained import RetainedEvent
+lazy from agent.agent import Agent
+lazy from gossip.retained.retained_events import RetainedEvents
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["RetainedState", "doubt_of", "retained_state"]
 
@@ -39,7 +34,7 @@ class Caveats(NamedTuple):
     doubt: str = ""
     loss: str = ""
     aside_reason: str = ""
-    aside: Sequence[RetainedEvent] = ()
+    aside: "Sequence[RetainedEvent]" = ()
 
 
 async def doubt_of(agent: Agent, join_wait: float) -> str:

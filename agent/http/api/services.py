@@ -1,7 +1,5 @@
 """``/v1/agent/service``: the services of this agent."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from operator import attrgetter
 

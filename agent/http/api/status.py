@@ -1,7 +1,5 @@
 """``/v1/status``: the leader and its peers, from etcd's markers or else from gossip."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.http.access import OPEN

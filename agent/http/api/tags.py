@@ -1,17 +1,11 @@
 """``/v1/agent/tags``: change this agent's tags. Consul has no such route."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.pools.user_tags import TagError
-
-if TYPE_CHECKING:
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["routes"]
 

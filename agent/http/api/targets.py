@@ -4,12 +4,10 @@ All labels begin with ``__meta_``, as those of Prometheus's own discoveries do. 
 the job keeps them. So a changed tag starts no new series, and no tag can replace ``job``.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
 from zlib import crc32
+lazy from collections.abc import Mapping, Sequence
 
 from agent.http.answers import row_json
 from agent.http.api.member_selection import (
@@ -25,11 +23,7 @@ from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 __all__ = ["routes"]
 

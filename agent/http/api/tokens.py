@@ -4,10 +4,8 @@ The tokens stay in memory, as in Consul without ``enable_token_persistence``. A 
 restores the configured ones.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from agent.config.tls_rules import token_warnings
 from agent.decode import Body
@@ -15,11 +13,7 @@ from agent.http.access import own_node, writes
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.secrets.credentials import TOKENS, can_be_sent
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["routes"]
 

@@ -1,11 +1,10 @@
 """``/v1/txn``: operations on keys, nodes, services and checks that succeed or fail together."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.acl.needs import may_read, to_run
 from agent.decode import Body, DecodeError
@@ -20,11 +19,7 @@ from agent.model.consul_fields import NODE, SCOPE, log_warnings
 from agent.model.entries import DENIED, CheckEntry, Entry, KeyEntry, NodeEntry, ServiceEntry
 from agent.model.registrations import check_of, node_of, service_of
 from agent.store.writes import CatalogOperation, KeyOperation, Operation, Result, Txn, TxnError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from agent.acl.rights import Need, Rights
+lazy from agent.acl.rights import Need, Rights
 
 __all__ = ["routes"]
 

@@ -1,7 +1,5 @@
 """``/ui/``: the files of the web UI. They hold no data, so they need no token."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from functools import cache

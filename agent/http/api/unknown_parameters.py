@@ -1,16 +1,10 @@
 """Names the parameters that a route ignores, so that a mistyped selector does not pass in silence."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+lazy from collections.abc import Container, Sequence
 
 from agent.http.access_log import shown_name
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Sequence
-
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 __all__ = ["MAX_NAME", "OF_CONSUL_CLIENTS", "quoted", "unknown_headers", "unknown_warning"]
 

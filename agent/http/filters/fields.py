@@ -1,13 +1,8 @@
 """The fields by which each list can be filtered, under Consul's names."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 __all__ = [
     "CHECK",

@@ -8,23 +8,17 @@ up, it starts again in the next one:
 Costly filters go straight to the slow thread, so they delay only each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager, suppress
 from time import thread_time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from agent.http.error_responses import HttpError
 from agent.http.filters.matching import ItemFilter, TimeUpError
 from agent.http.filters.syntax import FilterError
 from agent.overload import OverloadError
 from agent.process.workers import worker
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from agent.http.filters.fields import Fields
+lazy from agent.http.filters.fields import Fields
 
 __all__ = ["Pacer"]
 

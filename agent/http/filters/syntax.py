@@ -9,8 +9,6 @@ selector    = Name.Name, Name["any key"], or "/Name/any key" in quotes
 value       = "text", `text`, a number or a word
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import Enum

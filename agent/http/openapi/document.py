@@ -5,21 +5,15 @@ and targets of ``/v1/agent/``, with only the methods that ``strict_http_methods`
 the single value ``true``. The messages of streams and of ``?progress`` are described only as text.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.endpoint import Forwards
 from agent.http.openapi.operations import FLAG, GROUPS, JSON, OPERATIONS, WAIT, Operation, parameter
 from agent.http.openapi.schemas import COUNT, SCHEMAS, TEXT, Schema
 from agent.version import VERSION
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.http.endpoint import Route
+lazy from agent.http.endpoint import Route
 
 __all__ = ["document"]
 

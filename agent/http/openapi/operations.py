@@ -3,8 +3,6 @@
 Methods, descriptions, permissions, blocking, filters and forwarding come from the route table.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from agent.http.openapi.schemas import BOOLEAN, COUNT, TEXT, TEXTS, Schema, array, ref

@@ -1,12 +1,11 @@
 """Access to the catalog: directly on the leader, through a server on other agents."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from urllib.parse import quote
+lazy from collections.abc import Callable, Mapping
 
 from agent.config.blocks import MAX_BODY
 from agent.decode import Body
@@ -18,15 +17,11 @@ from agent.model.registrations import check_of, deregistration_data, node_of, re
 from agent.overload import OverloadError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from agent.config.schema import AgentConfig
-    from agent.forward.forwarder import Forwarder
-    from agent.forward.messages import Answer
-    from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry
-    from agent.store.store import Store
+lazy from agent.config.schema import AgentConfig
+lazy from agent.forward.forwarder import Forwarder
+lazy from agent.forward.messages import Answer
+lazy from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry
+lazy from agent.store.store import Store
 
 __all__ = [
     "CatalogOfNode",

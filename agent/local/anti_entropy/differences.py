@@ -3,23 +3,18 @@
 The serfHealth check and the ``consul`` service are skipped: the leader maintains them from gossip.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator
+lazy from typing import Any
 
 from agent.local.changes import Kind
 from agent.model.definitions import CONSUL_SERVICE
 from agent.model.entries import SERF_CHECK, CheckEntry, ServiceEntry
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from agent.local.anti_entropy.catalogs import NodeState
-    from agent.local.state import LocalState
-    from agent.model.entries import NodeEntry
+lazy from agent.local.anti_entropy.catalogs import NodeState
+lazy from agent.local.state import LocalState
+lazy from agent.model.entries import NodeEntry
 
 __all__ = ["Difference", "differences", "node_matches"]
 

@@ -16,21 +16,16 @@ instance has an earlier change in the same round, or if one reload makes both of
 failing check moves to another service, its former one can pass until its own failing check is written.
 """
 
-from __future__ import annotations
-
 from itertools import chain, islice, takewhile
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator
 
 from agent.local.changes import Kind
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from agent.local.changes import LocalChange
-    from agent.local.checks import Check
-    from agent.local.state import LocalState
-    from agent.model.entries import CheckEntry
+lazy from agent.local.changes import LocalChange
+lazy from agent.local.checks import Check
+lazy from agent.local.state import LocalState
+lazy from agent.model.entries import CheckEntry
 
 __all__ = ["MAX_REPEATS", "MAX_TOGETHER", "Repeat", "Round", "sent_with_service"]
 
@@ -46,7 +41,7 @@ _WORST_FIRST = (Status.CRITICAL, Status.WARNING, Status.PASSING)
 class Repeat(NamedTuple):
     """An unchanged check that is written again, in case the catalog has lost the node."""
 
-    check: Check
+    check: "Check"
 
 
 def sent_with_service(checks: Iterable[Check]) -> list[CheckEntry]:

@@ -1,13 +1,7 @@
 """The catalog entry of this agent's node, as Consul 1.8 builds it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.model.entries import NodeEntry
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["node_entry"]
 

@@ -1,15 +1,9 @@
 """Cuts what a member tells of a check to size, for its report and for its file of past troubles."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.pools.phrases import shorten
 from agent.process.captured import both_ends
 from gossip.wire.report import FailingCheck
-
-if TYPE_CHECKING:
-    from agent.local.checks import Check
+lazy from agent.local.checks import Check
 
 __all__ = ["MAX_NAME", "MAX_SUBJECT", "excerpt_of"]
 

@@ -3,18 +3,12 @@
 An explanation also gets the warnings and the past troubles.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.local.reporting.excerpts import excerpt_of
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import Status
-
-if TYPE_CHECKING:
-    from agent.local.checks import Check, Checks
-    from agent.local.reporting.reporter import CheckReporter
-    from gossip.wire.report import FailingCheck, Question, Report
+lazy from agent.local.checks import Check, Checks
+lazy from agent.local.reporting.reporter import CheckReporter
+lazy from gossip.wire.report import FailingCheck, Question, Report
 
 __all__ = ["MAX_FAILING", "add_failing_checks"]
 

@@ -15,22 +15,17 @@ was beyond `MAX_OPEN` before a restart, if its TTL ran out before the agent's st
 was set back while the agent was off. An end is unknown if the file of the reported checks was lost.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
 from agent.local.reporting.excerpts import MAX_NAME, excerpt_of
 from agent.local.reporting.troubles import Reading
 from agent.pools.phrases import shorten
 from gossip.wire.report import FailingCheck, PastTrouble, TroubleEnding
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.local.checks import Check, Checks
-    from agent.local.reporting.troubles import Trouble, Troubles
+lazy from agent.local.checks import Check, Checks
+lazy from agent.local.reporting.troubles import Trouble, Troubles
 
 __all__ = ["MAX_TROUBLES", "Moment", "PastTroubles"]
 

@@ -7,12 +7,12 @@ A file that is damaged or has another node's name is ignored, and replaced at th
 A file that cannot be read is left as it is.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from agent.local.reporting.past import MAX_TROUBLES
 from agent.logs.lines import Value
@@ -21,14 +21,9 @@ from gossip.system.paths import ABSENT
 from gossip.system.records import from_data, to_data
 from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Writer
-from gossip.wire.report import PastTrouble  # noqa: TC001 - `from_data` reads the annotation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
-    from gossip.system.writer import Job
+lazy from agent.config.schema import AgentConfig
+lazy from gossip.system.writer import Job
+lazy from gossip.wire.report import PastTrouble
 
 __all__ = ["PastFile"]
 

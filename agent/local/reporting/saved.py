@@ -3,11 +3,10 @@
 Without it, each restart of an unhealthy member would close its incident, and open another.
 """
 
-from __future__ import annotations
-
 import json
 import logging
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from pathlib import Path
 
 from agent.local.reporting.troubles import Trouble, Troubles
 from agent.logs.lines import Value
@@ -16,11 +15,7 @@ from gossip.system.files import remove_private, write_private
 from gossip.system.paths import ABSENT, exists, may_exist
 from gossip.system.records import from_data, to_data
 from gossip.system.unreadable import warn_unreadable
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 __all__ = ["Restored", "SavedKey", "has_outdated_file", "restore", "save", "saved_keys"]
 
@@ -42,7 +37,7 @@ class Restored(NamedTuple):
     """The troubles of the last start. `path` is None if this start must not save its own."""
 
     troubles: Troubles
-    path: Path | None
+    path: "Path | None"
 
 
 class _Content(NamedTuple):

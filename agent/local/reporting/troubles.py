@@ -13,17 +13,12 @@ After a failure that is still below ``failures_before_critical``, the time count
 critical nor good.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from agent.model.fail_tag import KeyState
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["Reading", "Trouble", "Troubles"]
 

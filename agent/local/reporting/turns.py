@@ -7,15 +7,10 @@ Usually all fit. Otherwise they take turns, so that each incident still opens an
         +----------------- its state changes -----------------+
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Mapping
 
 from agent.model.fail_tag import FAIL_TAG, MAX_WORDS, KeyState, tag_for
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
 
 __all__ = ["Turns"]
 

@@ -1,19 +1,15 @@
 """An entry of the history as facts. Its text is made for each reader, who may not see all names."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from hashlib import sha256
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.monitoring.incidents.incident import Kind
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.incident import Ending
-    from agent.monitoring.listed_servers import ListedServer
-    from gossip.swim.evidence import Change
+lazy from agent.monitoring.incidents.incident import Ending
+lazy from agent.monitoring.listed_servers import ListedServer
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["LONE_START", "MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "Symptom", "identify"]
 
@@ -102,7 +98,7 @@ class Entry:
     end: float | None = None
     members: dict[str, float] = field(default_factory=dict)
     down: set[str] = field(default_factory=set)
-    evidence: list[Change] = field(default_factory=list)
+    evidence: "list[Change]" = field(default_factory=list)
     subject: str = ""
     count: int = 0
     is_covered: bool = False
@@ -115,10 +111,10 @@ class Entry:
     lockout: tuple[str, str] | None = None
     is_start_unseen: bool = False
     checks: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    stray: Change | None = None
+    stray: "Change | None" = None
     reconnect_timeout: float = inf
     away: dict[str, float] = field(default_factory=dict)
-    servers: tuple[ListedServer, ...] = ()
+    servers: "tuple[ListedServer, ...]" = ()
     is_of_workers: bool = False
 
     @property

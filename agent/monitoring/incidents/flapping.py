@@ -1,23 +1,18 @@
 """Keeps an incident open for each member that flaps, until it runs steadily or is gone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import MAX_MEMBERS, identify
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.open_entries import MAX_SEPARATE, RUNNING
 from agent.pools.flaps import STEADY, Flaps
 from gossip.swim.evidence import State
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.entry import Entry
-    from agent.monitoring.incidents.open_entries import OpenEntries
-    from agent.monitoring.incidents.schedule import Schedule
-    from agent.pools.flaps import Episode
-    from agent.pools.pool import Pool
-    from gossip.swim.evidence import Change
+lazy from agent.monitoring.incidents.entry import Entry
+lazy from agent.monitoring.incidents.open_entries import OpenEntries
+lazy from agent.monitoring.incidents.schedule import Schedule
+lazy from agent.pools.flaps import Episode
+lazy from agent.pools.pool import Pool
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Flapping", "flapping_id"]
 

@@ -8,19 +8,13 @@ pings open an entry only after two rounds of probes, which take over a minute wi
 members.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.monitoring.incidents.entry import Entry, Symptom, identify
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.open_entries import RUNNING
 from agent.pools.detours import SAMPLE_INTERVAL
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.open_entries import OpenEntries
-    from agent.monitoring.incidents.schedule import Schedule
-    from agent.pools.pool import Pool
+lazy from agent.monitoring.incidents.open_entries import OpenEntries
+lazy from agent.monitoring.incidents.schedule import Schedule
+lazy from agent.pools.pool import Pool
 
 __all__ = ["Impaired"]
 

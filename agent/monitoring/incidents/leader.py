@@ -3,21 +3,16 @@
 A last survivor opens none for a silent server, because it may itself be cut off.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import Entry, identify
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.partitions import Fault
 from agent.monitoring.listed_servers import Standing, due_at_of, listed_servers
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.monitoring.incidents.grouping import Grouping
-    from agent.monitoring.incidents.schedule import Schedule
+lazy from agent.agent import Agent
+lazy from agent.monitoring.incidents.grouping import Grouping
+lazy from agent.monitoring.incidents.schedule import Schedule
 
 __all__ = ["Leaderless"]
 

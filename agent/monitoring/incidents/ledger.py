@@ -1,13 +1,12 @@
 """Keeps the entries and the marks of user events within fixed sizes, and their file up to date."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from agent.logs.lines import Value
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark, identify
@@ -24,13 +23,8 @@ from agent.monitoring.incidents.stored import (
 )
 from gossip.system.files import write_private
 from gossip.system.writer import Job, Writer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from gossip.system.machine import Machine
-    from gossip.system.worker import Worker
+lazy from gossip.system.machine import Machine
+lazy from gossip.system.worker import Worker
 
 __all__ = ["RETENTION", "Ledger"]
 

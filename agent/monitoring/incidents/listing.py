@@ -1,10 +1,8 @@
 """Selects the entries for one reader."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.monitoring.conclusions import machine_answers
 from agent.monitoring.incidents.entry import Entry, identify
@@ -13,13 +11,9 @@ from agent.monitoring.incidents.rendering import has_member, narrowed
 from agent.monitoring.incidents.routine import NEAR
 from agent.monitoring.incidents.wording import describe
 from gossip.stories import HIDDEN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.incidents.tracker import Tracker
-    from agent.pools.pool import Pool
+lazy from agent.monitoring.incidents.incident import Incident
+lazy from agent.monitoring.incidents.tracker import Tracker
+lazy from agent.pools.pool import Pool
 
 __all__ = ["listed", "past_of"]
 

@@ -12,21 +12,15 @@ still down. Several agents that restart behind one firewall cannot tell it from 
 booted. So they report the others, and add that they may be cut off themselves.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.monitoring.incidents.entry import LONE_START, MAX_MEMBERS
 from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
 lazy from agent.monitoring import reach
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.entry import Entry
-    from agent.monitoring.incidents.open_entries import OpenEntries
-    from agent.monitoring.incidents.schedule import Schedule
-    from agent.pools.pool import Pool
+lazy from agent.monitoring.incidents.entry import Entry
+lazy from agent.monitoring.incidents.open_entries import OpenEntries
+lazy from agent.monitoring.incidents.schedule import Schedule
+lazy from agent.pools.pool import Pool
 
 __all__ = ["LoneStart"]
 

@@ -1,20 +1,15 @@
 """Narrows one entry to what a reader may see, and renders it as JSON data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from agent.monitoring.incidents.entry import Entry, identify
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.listed_servers import redacted
 from gossip.stories import HIDDEN, redact
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.monitoring.incidents.incident import Incident
+lazy from agent.monitoring.incidents.incident import Incident
 
 __all__ = ["has_member", "narrowed", "render", "timestamp"]
 

@@ -7,22 +7,17 @@ An agent lacks the events that were retained and replaced while it was away. Wit
 name and tags.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable
+lazy from pathlib import Path
 
 from agent.monitoring.incidents.ledger import RETENTION
 from agent.monitoring.incidents.trial import try_reply
 from gossip.retained.damage import check_date
 from gossip.system.record_file import RecordFile
 from gossip.wire.retained import EventSelector
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from pathlib import Path
-
-    from gossip.wire.retained import RetainedEvent
+lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["RetainedHistory", "SeenEvent"]
 

@@ -5,25 +5,20 @@ failed, and only the few agents that happened to probe a member know how the pro
 So an agent with a failure to explain pings over TCP itself. The results change no status.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from agent.monitoring.conclusions import MACHINE_ANSWERS
 from gossip.errors import GossipError
 from gossip.swim.evidence import Probe, State, Tcp
 from gossip.system.machine import machine_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from agent.monitoring.incidents.schedule import Schedule
-    from gossip.aio import Cluster
-    from gossip.swim.evidence import Change
-    from gossip.system.tasks import Tasks
+lazy from agent.monitoring.incidents.schedule import Schedule
+lazy from gossip.aio import Cluster
+lazy from gossip.swim.evidence import Change
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["MAX_FAILED", "TIMEOUT", "PingRollCall", "Roll"]
 

@@ -6,16 +6,11 @@ member shows that member's own length.
 Workers share no entry with other members, because a full ledger drops the entries of workers first.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import MAX_MEMBERS, Entry, identify
 from agent.monitoring.incidents.incident import Kind
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.ledger import Ledger
+lazy from agent.monitoring.incidents.ledger import Ledger
 
 __all__ = ["NEAR", "Routine"]
 

@@ -1,7 +1,5 @@
 """When the history must be updated again, although no member changes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf
 

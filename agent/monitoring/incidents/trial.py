@@ -6,18 +6,13 @@ of each type would also drop records that can be served, such as one with an odd
 The trial is that of a reader who may see all names, while no member changes.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.rendering import has_member, narrowed, render, timestamp
 from agent.monitoring.incidents.wording import describe
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.entry import Entry, Horizon, Mark
+lazy from agent.monitoring.incidents.entry import Entry, Horizon, Mark
 
 __all__ = ["try_entry", "try_horizon", "try_mark", "try_reply"]
 

@@ -12,10 +12,6 @@ its return.
 An agent asks at most `MAX_NAMED` members of each incident for the names of their checks.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.model.fail_tag import KeyState, keys_in, may_omit
 from agent.monitoring.conclusions import MAX_NAMED
 from agent.monitoring.incidents.entry import identify
@@ -23,14 +19,12 @@ from agent.monitoring.incidents.incident import Ending, Kind
 from agent.pools.phrases import shorten
 from gossip.events import MemberStatus
 from gossip.wire.report import Question, Report
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.entry import Entry
-    from agent.monitoring.incidents.open_entries import OpenEntries
-    from agent.monitoring.incidents.schedule import Schedule
-    from agent.pools.pool import Pool
-    from agent.pools.unhealthy import Group, UnhealthyMembers
-    from gossip.wire.report import FailingCheck
+lazy from agent.monitoring.incidents.entry import Entry
+lazy from agent.monitoring.incidents.open_entries import OpenEntries
+lazy from agent.monitoring.incidents.schedule import Schedule
+lazy from agent.pools.pool import Pool
+lazy from agent.pools.unhealthy import Group, UnhealthyMembers
+lazy from gossip.wire.report import FailingCheck
 
 __all__ = ["UnhealthyEntries"]
 

@@ -1,17 +1,13 @@
 """The two formats: Consul's JSON and Prometheus's text, version 0.0.4."""
 
-from __future__ import annotations
-
 import math
 import re
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from agent.monitoring.metrics.series import Key, Labels, Series
-    from gossip.swim.meter import Sample
+lazy from agent.monitoring.metrics.series import Key, Labels, Series
+lazy from gossip.swim.meter import Sample
 
 __all__ = ["JsonReport", "TextReport"]
 

@@ -1,20 +1,14 @@
 """The agent's own measurements: request times and garbage collection."""
 
-from __future__ import annotations
-
 import gc
 import time
 from functools import cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.monitoring.metrics.stability import Stability
 from gossip.swim.meter import Meter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.watches.watcher import Watches
-    from gossip.system.tasks import Tasks
+lazy from agent.watches.watcher import Watches
+lazy from gossip.system.tasks import Tasks
 
 __all__ = ["Measurements"]
 

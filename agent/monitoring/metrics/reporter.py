@@ -1,25 +1,20 @@
 """Answers scrapes. Its timers start with the first one, so an unscraped agent pays nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Awaitable, Callable
 
 from agent.monitoring.metrics.formats import JsonReport, TextReport
 from agent.monitoring.metrics.series import gauge
 from agent.monitoring.metrics.sources import process_series, read_series
 from gossip.swim.meter import Sample
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from agent.acl.rights import Rights
-    from agent.agent import Agent
-    from agent.monitoring.metrics.measurements import Measurements
-    from agent.monitoring.metrics.series import Key, Series
+lazy from agent.acl.rights import Rights
+lazy from agent.agent import Agent
+lazy from agent.monitoring.metrics.measurements import Measurements
+lazy from agent.monitoring.metrics.series import Key, Series
 
 __all__ = ["Reporter"]
 

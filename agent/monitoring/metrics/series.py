@@ -1,7 +1,5 @@
 """A series of a metric, and the arithmetic that turns running totals into intervals."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,14 +1,10 @@
 """``StableSince`` of the autopilot report: when a server's status or health last changed."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from agent.pools.history import History
+lazy from agent.pools.history import History
 
 __all__ = ["Stability"]
 

@@ -7,22 +7,18 @@ Alertmanager notifies only of new labels, and not of new annotations. So an inci
 members gets a further alert, with its extent in the label ``grown_to``. All end together.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from agent.monitoring.notifications.alertmanager import AlertClient, annotations_at
 from agent.monitoring.notifications.bodies import alert
 from agent.monitoring.notifications.growth import GROWTH_INTERVAL
 from agent.monitoring.notifications.outbox import Outbox, Sender
-
-if TYPE_CHECKING:
-    from agent.model.receivers import Receiver
-    from agent.monitoring.incidents.incident import Incident
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.incidents.incident import Incident
 
 __all__ = ["AlertOutbox"]
 

@@ -5,21 +5,15 @@ be every alert of an agent whose clock is some minutes behind. And it ignores an
 slightly in its future, so that a resolved alert would fire until its earlier expiry.
 """
 
-from __future__ import annotations
-
 import json
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from agent.logs.lines import Value
 from agent.monitoring.notifications.errors import PostError
 from agent.monitoring.notifications.posting import fetch, post
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.model.receivers import Receiver
-    from agent.monitoring.notifications.posting import Connected
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.notifications.posting import Connected
 
 __all__ = ["AlertClient", "annotations_at"]
 

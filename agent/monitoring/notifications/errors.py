@@ -1,7 +1,5 @@
 """Why a receiver did not take a message. An error names no more of the URL than its host and port."""
 
-from __future__ import annotations
-
 from gossip.errors import GossipError
 
 __all__ = ["PostError"]

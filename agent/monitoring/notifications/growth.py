@@ -8,16 +8,10 @@ An agent of 0.9.8 announces no extent. Each agent then assumes that the receiver
 itself when it learned of the delivery, and reports only further growth.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.monitoring.notifications.election import key_of
-
-if TYPE_CHECKING:
-    from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.notifications.election import SenderElection
-    from agent.monitoring.notifications.rounds import Rounds
+lazy from agent.monitoring.incidents.incident import Incident
+lazy from agent.monitoring.notifications.election import SenderElection
+lazy from agent.monitoring.notifications.rounds import Rounds
 
 __all__ = ["GROWTH_INTERVAL", "Growth", "extent_key"]
 

@@ -4,21 +4,15 @@ Other services get a text that simply ends after 2,000 characters, which can cos
 So does a URL with ``overflow=split``, and Discord with ``format=markdown`` or a ``template``.
 """
 
-from __future__ import annotations
-
 import html
 from bisect import bisect_right
-from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl
+lazy from collections.abc import Callable
 
 from agent.monitoring.notifications.bodies import MAX_TEXT
 from agent.pools.phrases import shorten
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.model.receivers import Receiver
-    from agent.monitoring.notifications.bodies import Note
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.notifications.bodies import Note
 
 __all__ = ["body_for"]
 

@@ -1,12 +1,10 @@
 """Passes an agent's incidents to the outboxes of its receivers, and follows reloads."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.logs.lines import Value
 from agent.model.receivers import Format
@@ -19,13 +17,11 @@ from gossip.serf.queries.incoming import NOTIFY_QUERY
 from gossip.system.tasks import Tasks
 from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Job, Writer
-
-if TYPE_CHECKING:
-    from agent.agent import Agent
-    from agent.model.receivers import Receiver
-    from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.incidents.tracker import Tracker
-    from gossip.events import QueryReceived
+lazy from agent.agent import Agent
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.incidents.incident import Incident
+lazy from agent.monitoring.incidents.tracker import Tracker
+lazy from gossip.events import QueryReceived
 
 __all__ = ["Notifier"]
 

@@ -8,8 +8,6 @@ If an ID has ended before, a `flapping`, `missing` or `unhealthy` incident from 
 opened only once this agent sees the fault again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -17,20 +15,17 @@ from abc import ABC, abstractmethod
 from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable
 
 from agent.logs.lines import Value
 from agent.monitoring.notifications.bodies import state_of
 from agent.monitoring.notifications.errors import PostError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.config.schema import AgentConfig
-    from agent.model.receivers import Receiver
-    from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.incidents.tracker import Tracker
-    from agent.monitoring.notifications.posting import Connected
+lazy from agent.config.schema import AgentConfig
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.incidents.incident import Incident
+lazy from agent.monitoring.incidents.tracker import Tracker
+lazy from agent.monitoring.notifications.posting import Connected
 
 __all__ = ["Outbox", "Sender", "Waiting"]
 
@@ -57,9 +52,9 @@ SLOW_CONNECTION = 0.9
 class Sender(NamedTuple):
     """What the outboxes of an agent share. `counts` has the metrics, by outcome."""
 
-    config: AgentConfig
+    config: "AgentConfig"
     counts: dict[str, int]
-    tracker: Tracker
+    tracker: "Tracker"
     on_change: Callable[[], None]
 
 

@@ -7,8 +7,6 @@ Over plain HTTP, a receiver's own error looks like the proxy's, so that request 
 directly. ``https://TOKEN@host`` is Basic authentication with an empty password.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -17,11 +15,14 @@ import socket
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
+lazy import ssl
+lazy from collections.abc import Awaitable, Callable
 
 import aiohttp
 from yarl import URL
+lazy from aiohttp.connector import Connection
 
 from agent.encode import to_utf8_with_question_marks
 from agent.logs.lines import Value
@@ -33,14 +34,7 @@ from agent.net.tls import client_context
 from agent.net.unreachable import why_unreachable
 from agent.version import VERSION
 from gossip.system.machine import machine_of
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Awaitable, Callable
-
-    from aiohttp.connector import Connection
-
-    from agent.model.receivers import Receiver
+lazy from agent.model.receivers import Receiver
 
 __all__ = ["MAX_RETRY_AFTER", "Answer", "Connected", "fetch", "post", "warn_of_proxy"]
 
@@ -68,7 +62,7 @@ class Answer(NamedTuple):
 
 
 class _Request(NamedTuple):
-    receiver: Receiver
+    receiver: "Receiver"
     data: bytes | None
     query: str = ""
     connected: Connected = None

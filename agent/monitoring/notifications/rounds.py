@@ -12,14 +12,8 @@ A file of 0.9.0 has no positions, only the time at which each state was last del
 implies the first round.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from agent.monitoring.notifications.election import key_of
-
-if TYPE_CHECKING:
-    from agent.monitoring.notifications.election import SenderElection
+lazy from agent.monitoring.notifications.election import SenderElection
 
 __all__ = ["Rounds", "position_key"]
 

@@ -4,11 +4,9 @@ By default, Apprise follows only a 308, or a redirect that repeats the same requ
 scheme or host.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 from agent.monitoring.notifications.bodies import chat_text, plain_text
@@ -21,10 +19,8 @@ from agent.pools.phrases import shorten
 from agent.process.captured import Tail
 from agent.process.programs import run_program
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from agent.model.receivers import Receiver
-    from agent.monitoring.notifications.bodies import Note
+lazy from agent.model.receivers import Receiver
+lazy from agent.monitoring.notifications.bodies import Note
 
 __all__ = ["send"]
 

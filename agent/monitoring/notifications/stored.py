@@ -8,24 +8,20 @@ A file of 0.4.0 lacks the fields of an incident from `news` on, and one of 0.9.0
 Releases 0.8.0 to 0.9.8 kept the messages of the kind `unhealthy` in a second list, "Unhealthy".
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import time
 from dataclasses import asdict
 from operator import index
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Mapping
+lazy from pathlib import Path
 
 from agent.logs.lines import Value
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.notifications.outbox import Waiting
 from gossip.system.files import remove_unfinished, write_private
 from gossip.system.paths import ABSENT
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
 
 __all__ = ["Stored", "load", "save"]
 

@@ -1,10 +1,7 @@
 """Sends a test message to each receiver, once."""
 
-from __future__ import annotations
-
 import asyncio
 import re
-from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote
 
 from agent.model.receivers import ALERTS_PATH, Format
@@ -16,10 +13,8 @@ from agent.net.http_client import basic_login
 from agent.pools.phrases import shorten
 from agent.secrets.in_urls import hide
 from gossip.system.machine import machine_of
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
-    from agent.model.receivers import Receiver
+lazy from agent.config.schema import AgentConfig
+lazy from agent.model.receivers import Receiver
 
 __all__ = ["send_tests"]
 

@@ -4,12 +4,9 @@ Requests that arrive during one barrier share the next. An idle server runs one 
 also detects outages and silent watches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING
 
 from agent.clock import now
 from agent.logs.lines import Value
@@ -18,10 +15,8 @@ from agent.store.etcd.client import OUTAGE, EtcdClient, EtcdError
 from agent.store.etcd.snapshot import read_head
 from agent.store.regroup import Regroup
 from gossip.system.waiters import Waiters
-
-if TYPE_CHECKING:
-    from agent.store.etcd.follower import Follower
-    from agent.store.etcd.replica import Replica
+lazy from agent.store.etcd.follower import Follower
+lazy from agent.store.etcd.replica import Replica
 
 __all__ = ["Barrier"]
 

@@ -4,9 +4,8 @@ The rules work on the replica's SQLite copy, which is rolled back afterwards. On
 committed changes that copy for good.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import sqlite3
+lazy from collections.abc import Sequence
 
 from agent.model.entries import Deregistration, DiskError, KeyEntry, StoreError
 from agent.store import sqlite
@@ -15,14 +14,9 @@ from agent.store.engine import Committed, Outcome, Pending
 from agent.store.etcd.client import LARGE
 from agent.store.etcd.transaction import MAX_BYTES, Transaction
 from agent.store.writes import Txn
-
-if TYPE_CHECKING:
-    import sqlite3
-    from collections.abc import Sequence
-
-    from agent.store.changes import Change
-    from agent.store.etcd.replica import Replica
-    from agent.store.watch import Topic
+lazy from agent.store.changes import Change
+lazy from agent.store.etcd.replica import Replica
+lazy from agent.store.watch import Topic
 
 __all__ = ["Batch"]
 

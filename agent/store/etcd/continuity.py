@@ -13,23 +13,17 @@ Server A has seen the store X up to index 20. It then finds in etcd:
     X or Y at 1798833752929400  a restore or a copy: accepted
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Mapping
 
 from agent.model.entries import NodeEntry
 from agent.store.catalog_file import INDEX_GAP
 from agent.store.changes import BootstrapClosed, LockDelay
 from agent.store.etcd.records import name_of
 from agent.store.etcd.unused import is_unused
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from agent.store.etcd.records import Head, Record
-    from agent.store.etcd.seen import Seen
-    from agent.store.etcd.snapshot import Snapshot
+lazy from agent.store.etcd.records import Head, Record
+lazy from agent.store.etcd.seen import Seen
+lazy from agent.store.etcd.snapshot import Snapshot
 
 __all__ = ["Found", "compare", "is_forked"]
 

@@ -14,13 +14,12 @@ Records carry their own indexes instead of using etcd's revisions. So writes to 
 transaction, both engines count alike, and a copy between them keeps every index.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import struct
 from dataclasses import astuple, dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Mapping
 
 from agent.model.entries import (
     CheckEntry,
@@ -46,9 +45,6 @@ from agent.store.changes import (
     TokenRemoved,
 )
 from agent.store.etcd.client import DeniedError, prefix_end
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
 
 __all__ = [
     "HEAD",

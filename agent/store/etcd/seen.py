@@ -1,7 +1,5 @@
 """What a server remembers of etcd's store. A server on a file reads it too, without etcd's client."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 __all__ = ["NOTHING_SEEN", "Seen"]

@@ -1,7 +1,5 @@
 """Reads all records of a datacenter as of one revision."""
 
-from __future__ import annotations
-
 import struct
 from binascii import a2b_base64
 from dataclasses import dataclass, field

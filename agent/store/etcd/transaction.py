@@ -1,10 +1,8 @@
 """Turns changes into one etcd transaction, within etcd's default limits."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Iterator
 
 from agent.model.entries import KeyEntry
 from agent.store.etcd.client import Json, encode
@@ -18,11 +16,7 @@ from agent.store.etcd.records import (
     name_of,
     value_of,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from agent.store.changes import Change
+lazy from agent.store.changes import Change
 
 __all__ = ["MAX_BYTES", "Transaction", "put"]
 

@@ -4,20 +4,16 @@ If etcd denies its status to the user, each member is judged by a quorum read. T
 the member's role, version and size.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable
 
 from agent.logs.lines import Value
 from agent.store.etcd.client import EtcdClient, EtcdError, ForbiddenError, encode
 from agent.store.etcd.records import HEAD
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["MemberHealth", "compact", "inspect_members", "log_version"]
 

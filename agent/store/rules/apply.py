@@ -1,8 +1,6 @@
 """Dispatches each kind of write to its rules."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.model.entries import Deregistration, Registration
 from agent.store.changes import LockDelayEnded, SessionRenewed, TokenRemoved
@@ -20,11 +18,7 @@ from agent.store.writes import (
     Txn,
     Write,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from agent.store.rules.draft import Draft
+lazy from agent.store.rules.draft import Draft
 
 __all__ = ["apply"]
 

@@ -1,19 +1,14 @@
 """A write in progress: its database transaction, its index and its changes so far."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import sqlite3
+lazy from collections.abc import Callable
 
 from agent.model.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
 from agent.store.tables import execute
-
-if TYPE_CHECKING:
-    import sqlite3
-    from collections.abc import Callable
-
-    from agent.store.changes import Change
+lazy from agent.store.changes import Change
 
 __all__ = ["Draft"]
 
@@ -30,7 +25,7 @@ class Draft:
             not commit all changes of such a draft. See `agent.store.rules.keys.free_locks`.
     """
 
-    db: sqlite3.Connection
+    db: "sqlite3.Connection"
     index: int
     changes: list[Change] = field(default_factory=list)
     room: int = sys.maxsize

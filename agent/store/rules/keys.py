@@ -7,19 +7,14 @@ An operation checks all its conditions before it runs its one modifying statemen
 and sets no savepoint for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from agent.model.entries import PREFIX_END, KeyEntry, SessionEntry, StoreError, key_problem
 from agent.store.changes import KeysRemoved, LockDelay
 from agent.store.rows import KEYS, key_from
 from agent.store.writes import ConflictError, KeyOperation
-
-if TYPE_CHECKING:
-    from agent.store.rules.draft import Draft
+lazy from agent.store.rules.draft import Draft
 
 __all__ = ["apply", "free_locks"]
 

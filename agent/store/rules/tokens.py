@@ -1,16 +1,11 @@
 """Rules for storing ACL tokens. What a token permits is decided in `agent.acl`."""
 
-from __future__ import annotations
-
 from operator import itemgetter
-from typing import TYPE_CHECKING
 
 from agent.store.changes import BootstrapClosed
 from agent.store.rows import token_from
 from agent.store.writes import ConflictError, PutToken
-
-if TYPE_CHECKING:
-    from agent.store.rules.draft import Draft
+lazy from agent.store.rules.draft import Draft
 
 __all__ = ["put"]
 

@@ -1,9 +1,7 @@
 """Rules for transactions. Each operation sees the effects of those before it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from agent.model.entries import (
     CheckEntry,
@@ -26,11 +24,7 @@ from agent.store.writes import (
     Txn,
     TxnError,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from agent.store.rules.draft import Draft
+lazy from agent.store.rules.draft import Draft
 
 __all__ = ["apply"]
 

@@ -18,17 +18,12 @@ stood still shows the absence once it is set. Members that are cut off together 
 and notice nothing.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from gossip.serf.event_log.holes import ANSWERS
 from gossip.serf.event_log.series_heads import ADVERTISED_FOR
-
-if TYPE_CHECKING:
-    from gossip.serf.event_log.log import EventLog
-    from gossip.wire.pull import RunState
+lazy from gossip.serf.event_log.log import EventLog
+lazy from gossip.wire.pull import RunState
 
 __all__ = ["Absence", "series_since"]
 

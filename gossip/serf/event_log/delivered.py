@@ -5,8 +5,6 @@ answers. That peer may lack events that the member had. Lamport times cannot sho
 sender behind a cut fires new events with low times. Sequence numbers can.
 """
 
-from __future__ import annotations
-
 import re
 
 __all__ = ["MAX_SERIES", "Delivered"]

@@ -7,19 +7,14 @@ entries before it. The log knows where each start ended. A cursor from another l
 that was lost, is therefore recognized, and never points at other entries.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from itertools import chain, islice
 from operator import itemgetter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from gossip.errors import CursorError
 from gossip.events import EventsMissed, Gap, UserEvent
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 __all__ = ["MAX_STARTS", "Entries", "Entry", "Extent", "Numbered", "check_cursor", "size_of"]
 

@@ -16,15 +16,10 @@ Members can still disagree in two cases:
   when it joins, and may skip the events that were fired before that and not retained.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.consul_events import FiredEvent
+lazy from gossip.consul_events import FiredEvent
 
 __all__ = ["Latest", "Rank", "StoredLatest", "key_of", "rank_of"]
 

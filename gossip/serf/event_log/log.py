@@ -1,23 +1,17 @@
 """What a member keeps about user events across restarts: entries, heads and its floor."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from hashlib import blake2b
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.series_heads import SeriesHeads
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import RUN_SIZE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.config import Config
-    from gossip.wire.receipt import Subject
+lazy from gossip.config import Config
+lazy from gossip.wire.receipt import Subject
 
 __all__ = ["EventLog", "Visibility"]
 

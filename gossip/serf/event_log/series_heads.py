@@ -16,15 +16,11 @@ series at any later time, and a member without its head would deliver it again. 
 *ancient*: at least twice `ADVERTISED_FOR` old. The oldest go first.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from heapq import heappop, heappush, heapreplace
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import NamedTuple
+lazy from collections.abc import Iterator
 
 __all__ = [
     "ADVERTISED_FOR",

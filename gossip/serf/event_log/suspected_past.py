@@ -1,19 +1,13 @@
 """Keeps the events that `Past.era` finds unclear, and names the senders of those that it skips."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS
 from gossip.wire.limits import PUSH_PULL_NODES_MAX
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.events import UserEvent
-    from gossip.serf.event_log.pulls import Pulls
-    from gossip.swim.runtime.timers import Timers
-    from gossip.wire.user_event import Stamp
+lazy from gossip.events import UserEvent
+lazy from gossip.serf.event_log.pulls import Pulls
+lazy from gossip.swim.runtime.timers import Timers
+lazy from gossip.wire.user_event import Stamp
 
 __all__ = ["SuspectedPast"]
 

@@ -15,18 +15,12 @@ here. An event is delivered twice if its stamped copy arrives after it has expir
 restarted.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.events import UserEvent
 from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.swim.runtime.timers import Timers
+lazy from gossip.swim.runtime.timers import Timers
 
 __all__ = ["MAX_DIGESTS", "UnstampedCopies", "digest_of", "payload_size"]
 

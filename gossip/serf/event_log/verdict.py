@@ -4,16 +4,10 @@ Good states alone prove nothing: all members may be `filtered`. At least one mem
 what the sender asked for.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Mapping
 
 from gossip.wire.receipt import ReceiptState
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from gossip.wire.receipt import Receipt
+lazy from gossip.wire.receipt import Receipt
 
 __all__ = [
     "BAD_STATE",

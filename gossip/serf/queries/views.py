@@ -10,18 +10,13 @@ The digest covers only the names of alive members. A new member never learns of 
 before it joined, so the other records differ in a healthy pool.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from struct import Struct
-from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
-
-if TYPE_CHECKING:
-    from gossip.serf.queries.incoming import Queries
-    from gossip.serf.state import SerfState
-    from gossip.wire.serf import Query
+lazy from gossip.serf.queries.incoming import Queries
+lazy from gossip.serf.state import SerfState
+lazy from gossip.wire.serf import Query
 
 __all__ = ["ANSWER", "COUNTED", "MARK", "VIEW_QUERY", "Views", "is_view_payload", "ticket"]
 

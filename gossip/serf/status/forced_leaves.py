@@ -17,22 +17,16 @@ A refutation, a farewell or a return cancels the repeats.
 The wait is bounded: a suspicion runs out, and rule 29 undoes the leave of a member that answers.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.events import MemberStatus
 from gossip.swim.members import Status
 from gossip.swim.suspicion import usual_bounds
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.serf.status.members import MemberRegistry
-    from gossip.swim.members import Record
-    from gossip.swim.membership import Membership
+lazy from gossip.serf.status.members import MemberRegistry
+lazy from gossip.swim.members import Record
+lazy from gossip.swim.membership import Membership
 
 __all__ = ["ForcedLeaves"]
 

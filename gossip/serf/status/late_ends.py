@@ -9,21 +9,15 @@ date, because the only other sign of the event's age may be its sender's clock. 
 no such order, so an end that comes in one keeps the date of the wake.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from gossip.serf.status.rules import BACKLOG_TIME, ROUNDING
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import Way
 from gossip.swim.members import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from gossip.serf.state import SerfState
-    from gossip.serf.status.failure_table import Entry
-    from gossip.swim.members import Record
+lazy from gossip.serf.state import SerfState
+lazy from gossip.serf.status.failure_table import Entry
+lazy from gossip.swim.members import Record
 
 __all__ = ["LateEnds"]
 

@@ -5,8 +5,6 @@ So with `Config.remember_absences`, it shortens neither an announced absence nor
 has failed or left. The functions here apply only to such a timeout.
 """
 
-from __future__ import annotations
-
 import re
 
 from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of

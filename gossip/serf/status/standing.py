@@ -8,23 +8,18 @@ A `ReportedLeave`, unlike a leave intent, does not make a new member LEAVING:
     that B is alive                        alive          6
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+lazy from collections.abc import Callable
 
 from gossip.events import MemberStatus
 from gossip.swim.members import Status
 from gossip.wire.serf import JoinIntent, LeaveIntent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.events import Emitted
-    from gossip.serf.status.failure_table import Entry
-    from gossip.swim.members import NodeInfo
+lazy from gossip.events import Emitted
+lazy from gossip.serf.status.failure_table import Entry
+lazy from gossip.swim.members import NodeInfo
 
 __all__ = [
     "NO_FAREWELL",
@@ -147,7 +142,7 @@ class Standing:
             we held none, and None if we have not heard from it.
     """
 
-    entry: Entry | None = None
+    entry: "Entry | None" = None
     info: NodeInfo | None = None
     status: MemberStatus = MemberStatus.NONE
     ltime: int = 0

@@ -12,17 +12,12 @@ cancels only new tags:
     force B to leave   yes
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.swim.exchange import Exchange
-    from gossip.swim.members import Record
-    from gossip.swim.membership import Membership
+lazy from gossip.swim.exchange import Exchange
+lazy from gossip.swim.members import Record
+lazy from gossip.swim.membership import Membership
 
 __all__ = ["LastChanges"]
 

@@ -4,15 +4,10 @@ Gossip has no age, so a newcomer in that pool would take those events for new. A
 pull tell their age. Serf and Consul cannot pull, so a pool with them gets the gossip after all.
 """
 
-from __future__ import annotations
+lazy from collections.abc import Callable
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.events import UserEvent
-    from gossip.serf.state import SerfState
+lazy from gossip.events import UserEvent
+lazy from gossip.serf.state import SerfState
 
 __all__ = ["LoneEvents"]
 

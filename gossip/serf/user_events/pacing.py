@@ -7,12 +7,7 @@ the pool's rate and wait.
 A node that is alone has no such limit.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from gossip.serf.lamport import LamportClock
+lazy from gossip.serf.lamport import LamportClock
 
 __all__ = ["EventPacer"]
 

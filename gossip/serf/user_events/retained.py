@@ -1,7 +1,5 @@
 """What a push/pull says about retained events. They themselves stay outside the core, as calls do."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["MAX_SUMMARIES", "Summary"]

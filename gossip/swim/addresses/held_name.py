@@ -16,19 +16,13 @@ another replacement, which never knew the old address.
 This is only evidence for reports. The protocol does not act on it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.swim.members import Status
 from gossip.wire.address import format_address, is_usable
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.swim.local import LocalState
-    from gossip.wire.address import Address
-    from gossip.wire.messages import PushPullNode
+lazy from gossip.swim.local import LocalState
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.messages import PushPullNode
 
 __all__ = ["HeldName"]
 

@@ -1,7 +1,5 @@
 """Counts refuted accusations by accuser. A member that is often wrong is probably unhealthy itself."""
 
-from __future__ import annotations
-
 __all__ = ["MAX_ACCUSERS", "WINDOW", "Accusers"]
 
 MAX_ACCUSERS = 32

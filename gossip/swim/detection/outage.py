@@ -11,19 +11,13 @@ refuted by then. Two signs count:
 So two dead members are no outage, except in a pool of under ten. `gossip.serf.survivors` acts on the signs.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.swim.members import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.swim.delegate import Delegate
-    from gossip.swim.local import LocalState
+lazy from gossip.swim.delegate import Delegate
+lazy from gossip.swim.local import LocalState
 
 __all__ = ["OutageWatch"]
 

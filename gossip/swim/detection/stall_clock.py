@@ -15,15 +15,10 @@ can then end before its answers are read.
 This applies the local health idea of Lifeguard (Dadgar et al., 2018) to time.
 """
 
-from __future__ import annotations
-
 from math import inf, nextafter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.config import Config
+lazy from gossip.config import Config
 
 __all__ = ["STALL_THRESHOLD", "WAKE_GRACE", "LocalClock", "StallSeries"]
 

@@ -13,14 +13,9 @@ A connection is *silent* until its first bytes arrive. Real clients send immedia
 connection can be evicted after `Bounds.grace`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from ipaddress import IPv6Address
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["Bounds", "Places", "network_of"]
 

@@ -1,13 +1,8 @@
 """Float arithmetic with a fixed order of operations, on which seeds and flight records depend."""
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import add
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+lazy from collections.abc import Iterable
 
 __all__ = ["plain_sum"]
 

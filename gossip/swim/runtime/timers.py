@@ -1,13 +1,8 @@
 """A timer heap with O(log n) scheduling."""
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from math import inf
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["Timer", "Timers"]
 

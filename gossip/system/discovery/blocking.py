@@ -1,16 +1,11 @@
 """Runs a source's blocking work, including its slow imports, off the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.system.machine import SimulatesMachines
 from gossip.system.threads import DaemonThreads
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["POLL_INTERVAL", "in_own_thread"]
 

@@ -1,7 +1,5 @@
 """How a seed names a source of addresses, and how it is shown without its secrets."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from importlib.util import find_spec

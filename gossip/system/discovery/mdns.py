@@ -11,14 +11,15 @@ because Serf joins any service whose answer it overhears, and would merge pools 
 The price is that service browsers may not list our members.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import time
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import threading
+lazy from collections.abc import Callable, Iterator
+lazy from ipaddress import IPv4Network, IPv6Network
 
 import dns.exception
 import dns.message
@@ -33,13 +34,7 @@ from gossip.system.discovery.srv import included_ips
 from gossip.system.interfaces import UP, interface_addresses
 from gossip.system.sockets import own_ip
 from gossip.wire.address import is_usable, normal_ip, parse_ip, plain_ip
-
-if TYPE_CHECKING:
-    import threading
-    from collections.abc import Callable, Iterator
-    from ipaddress import IPv4Network, IPv6Network
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 __all__ = ["Link", "Responder", "ask", "link_of"]
 

@@ -3,11 +3,8 @@
 Priorities and weights are ignored, since a member joins all addresses of a seed.
 """
 
-from __future__ import annotations
-
 from io import StringIO
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import dns.exception
 import dns.inet
@@ -15,11 +12,9 @@ import dns.name
 import dns.resolver
 from dns.rdataclass import IN
 from dns.rdatatype import AAAA, SRV, A
+lazy from dns.message import Message
 
 from gossip.wire.address import join_host_port
-
-if TYPE_CHECKING:
-    from dns.message import Message
 
 __all__ = ["included_ips", "srv_hosts"]
 

@@ -4,8 +4,6 @@ Each system joins the same crowd in turn, in a private network. Progress goes to
 results to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -14,7 +12,7 @@ import shlex
 import sys
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.crowd.figures import FIGURES, measure
@@ -28,11 +26,7 @@ from simulations.bench.participant import RELEASE
 from simulations.bench.report import Report
 from simulations.local.agent import LocalAgent
 from simulations.local.namespace import isolate
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.bench.crowd.members import Crowd
+lazy from simulations.bench.crowd.members import Crowd
 
 EXAMPLES = """examples:
   python -m simulations.bench.crowd                              everything at 5,000, beside Consul

@@ -1,12 +1,10 @@
 """What is measured in a crowd. The goals are set for 5,000 members."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 
 from gossip.swim.push_pull import SETTLE_TIME
 from gossip.wire.limits import LIST_MAX
@@ -19,11 +17,7 @@ from simulations.local.agent import LocalAgent
 from simulations.local.usage import memory
 from simulations.local.wait import eventually
 from simulations.peers.serf import SerfAgent
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-
-    from simulations.bench.crowd.subject import Stage, Subject
+lazy from simulations.bench.crowd.subject import Stage, Subject
 
 __all__ = ["FIGURES", "measure"]
 

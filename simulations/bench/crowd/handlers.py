@@ -3,14 +3,11 @@
 The crowd does not gossip. An event counts as delivered once the agent has sent it to any member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
 import time
 from base64 import b64encode
-from typing import TYPE_CHECKING
 
 from gossip.consul_events import fired_event
 from gossip.driver.channel import Channel
@@ -21,12 +18,10 @@ from gossip.wire.ask import AskAnswer, AskRequest, AskState
 from gossip.wire.failures import FailureAnswer
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptState
 from gossip.wire.report import FailingCheck, Question, Report, Run
-
-if TYPE_CHECKING:
-    from gossip.wire.messages import Ping
-    from gossip.wire.receipt import ReceiptQuestion
-    from gossip.wire.serf import UserEvent
-    from gossip.wire.stream import StreamCodec
+lazy from gossip.wire.messages import Ping
+lazy from gossip.wire.receipt import ReceiptQuestion
+lazy from gossip.wire.serf import UserEvent
+lazy from gossip.wire.stream import StreamCodec
 
 __all__ = ["Handlers"]
 

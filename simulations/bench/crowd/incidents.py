@@ -4,24 +4,18 @@ Each figure lasts until the webhook has had a message for every alert. With many
 minutes. So these figures run only on request.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 from aiohttp import web
 
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.local.agent import HOST
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from simulations.bench.crowd.members import Crowd
-    from simulations.bench.crowd.subject import Stage
+lazy from simulations.bench.crowd.members import Crowd
+lazy from simulations.bench.crowd.subject import Stage
 
 __all__ = ["INCIDENTS", "OUTAGE", "measure_incident"]
 

@@ -1,7 +1,5 @@
 """The real agent inside a crowd, and the instruments that measure its CPU time and pauses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -11,7 +9,7 @@ import time
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Awaitable, Sequence
 
 from gossip.wire.messages import Ping
 from simulations.bench.crowd.members import AGENT, PROBE_TIMEOUT, SEED, Crowd, push_pull
@@ -22,9 +20,6 @@ from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
 from simulations.peers.serf import SerfAgent
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Sequence
 
 __all__ = ["SYSTEMS", "WITHIN", "Stage", "Subject"]
 

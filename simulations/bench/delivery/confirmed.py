@@ -1,13 +1,10 @@
 """How soon the sender knows that all members have an event, and what a large one does to them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from gossip.wire.keyring import encode_key
 from gossip.wire.user_event import LARGE_MAX
@@ -16,10 +13,8 @@ from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.event import WITHIN
 from simulations.bench.lab import SETTLE
 from simulations.bench.participant import AgentParticipant, SerfParticipant
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.participant import Participant
 
 LARGE_APART = 1.0
 """Seconds between large events, which is more than a sender's pace requires."""

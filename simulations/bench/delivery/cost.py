@@ -1,7 +1,5 @@
 """The CPU, packets and memory that events cost. Agents log at their default level here."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
@@ -9,7 +7,6 @@ import tempfile
 import time
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -22,10 +19,8 @@ from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE, HttpParticipant
 from simulations.local.agent import HOST
 from simulations.local.usage import cpu_seconds, memory
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.participant import Participant
 
 CONNECTIONS = 8
 FIRES_PER_SECOND = 1500

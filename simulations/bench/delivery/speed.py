@@ -4,8 +4,6 @@ Our agents are observed through Serf's RPC, at their default log level. The one 
 observed through its debug log, because it gets events before a client can connect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -14,7 +12,6 @@ import socket
 import time
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from gossip.wire.keyring import NONCE_SIZE, Keyring
 from gossip.wire.messages import Ping
@@ -27,10 +24,8 @@ from simulations.bench.lab import SETTLE, share
 from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE
 from simulations.cluster.network.nftables import Rule, replace_rules
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.participant import Participant
 
 APART = 0.4
 """Seconds between single events."""

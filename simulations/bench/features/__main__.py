@@ -3,8 +3,6 @@
 Progress goes to standard error, and the table to standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -13,7 +11,8 @@ import sys
 import tempfile
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Sequence
 
 from simulations.bench.comparison import print_report
 from simulations.bench.features import (
@@ -34,9 +33,6 @@ from simulations.bench.options import parse_comparison
 from simulations.bench.participant import RELEASE
 from simulations.local.namespace import isolate
 from simulations.local.ports import Ports
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
 
 EXAMPLES = """examples:
   python -m simulations.bench.features                      everything, in about five minutes

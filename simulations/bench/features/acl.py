@@ -1,21 +1,15 @@
 """Requests with a token, at the server and at a client. The CPU time is that of both."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.wire.address import join_host_port
 from simulations.bench.features.agents import Api, certificates, cpu_of, start, wait_for_leader
 from simulations.bench.features.gaps import AGENT, Job
 from simulations.bench.features.keys import FIRST_KEY, time_keys
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["measure"]
 

@@ -1,7 +1,5 @@
 """Starts a trial's agents, and sends them requests whose answers are checked."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
@@ -9,7 +7,9 @@ import secrets
 import subprocess
 from functools import partial
 from itertools import batched
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Mapping
+lazy from pathlib import Path
 
 from simulations.bench.features.gaps import CONSUL
 from simulations.bench.features.trial import require
@@ -20,13 +20,8 @@ from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
-
-    from simulations.bench.features.trial import Operation, Trial
-    from simulations.bench.load import Client
+lazy from simulations.bench.features.trial import Operation, Trial
+lazy from simulations.bench.load import Client
 
 __all__ = ["WITHIN", "Api", "Watchers", "certificates", "cpu_of", "start", "wait_for_leader"]
 

@@ -1,17 +1,12 @@
 """Requests with ``?dc=``, which one server forwards to another. The CPU time is that of both."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 from simulations.bench.features.agents import Api, cpu_of, start, wait_for_leader
 from simulations.bench.features.gaps import Job
 from simulations.bench.features.keys import time_keys
 from simulations.bench.served import Catalog
-
-if TYPE_CHECKING:
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["UNLIKE", "measure"]
 

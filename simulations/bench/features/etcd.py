@@ -1,11 +1,9 @@
 """One server on one etcd, beside one server of Consul. Our CPU time includes etcd's."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.bench.features.agents import MAX_OPERATIONS, Api, start
 from simulations.bench.features.gaps import CONSUL, Job
@@ -13,11 +11,7 @@ from simulations.bench.features.keys import FIRST_KEY, time_keys
 from simulations.bench.served import Catalog
 from simulations.local.usage import cpu_seconds
 from simulations.peers.etcd import EtcdCluster
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["UNLIKE", "measure"]
 

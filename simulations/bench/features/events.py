@@ -1,18 +1,13 @@
 """Reads of retained events and of the log, and fires that share their syncs."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
 
 from simulations.bench.features.agents import Api, Watchers, start
 from simulations.bench.features.gaps import AGENT, Job
-
-if TYPE_CHECKING:
-    from simulations.bench.features.trial import Input, Trial
+lazy from simulations.bench.features.trial import Input, Trial
 
 __all__ = ["measure"]
 

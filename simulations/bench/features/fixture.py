@@ -1,20 +1,15 @@
 """The pytest fixture on processes. The CPU time is that of the test and of all its agents."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from itertools import count
-from typing import TYPE_CHECKING
 
 from simulations.bench.features.gaps import Job
 from simulations.bench.features.trial import require
 from simulations.fixture.base import Options
 from simulations.fixture.processes import ProcessCluster
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["measure"]
 

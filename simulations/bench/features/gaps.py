@@ -9,18 +9,13 @@ Reading one key is a constant job. If it takes 1 ms among 500 keys and 3 ms amon
 Listing the keys is a linear job, so the same times would give 0.3.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from simulations.bench.participant import RELEASE
 from simulations.bench.report import number
 from simulations.reports.tables import text_table
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["AGENT", "CONSUL", "FACTORS", "Job", "Row", "table", "worst_first"]
 

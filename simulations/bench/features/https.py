@@ -1,16 +1,11 @@
 """The HTTP API over TLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from simulations.bench.features.agents import Api, certificates, start
 from simulations.bench.features.gaps import Job
 from simulations.bench.features.keys import FIRST_KEY, time_keys
-
-if TYPE_CHECKING:
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["measure"]
 

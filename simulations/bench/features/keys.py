@@ -1,19 +1,13 @@
 """The operations on keys that several subjects time, each over its own path to the store."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.bench.features.agents import Watchers
 from simulations.bench.features.gaps import Job
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.bench.features.agents import Api
-    from simulations.bench.features.trial import Input, Trial
+lazy from simulations.bench.features.agents import Api
+lazy from simulations.bench.features.trial import Input, Trial
 
 __all__ = ["FIRST_KEY", "time_keys"]
 

@@ -1,13 +1,11 @@
 """`gossip.SyncCluster` and `gossip.Workers`, in this process and in a crowd."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip import Cluster, Config, SyncCluster, UserEvent, Workers
 from gossip.joining.workers import CHECK_INTERVAL
@@ -18,11 +16,7 @@ from simulations.bench.features.agents import WITHIN
 from simulations.bench.features.gaps import Job
 from simulations.bench.features.trial import require
 from simulations.local.agent import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.bench.features.trial import Input, Trial
+lazy from simulations.bench.features.trial import Input, Trial
 
 __all__ = ["measure_sync", "measure_workers"]
 

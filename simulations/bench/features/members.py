@@ -1,10 +1,7 @@
 """Routes that select or count members, at an agent in a crowd. Consul has none of them."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
 
 from simulations.bench.crowd.figures import AFTERMATH
 from simulations.bench.crowd.subject import Stage
@@ -13,9 +10,7 @@ from simulations.bench.features.gaps import AGENT, Job
 from simulations.bench.served import Served
 from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from simulations.bench.features.trial import Trial
+lazy from simulations.bench.features.trial import Trial
 
 __all__ = ["measure"]
 

@@ -1,21 +1,16 @@
 """One subject, on one system, at one size: its inputs and its stopwatch."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Sequence
+lazy from contextlib import AsyncExitStack
+lazy from pathlib import Path
 
 from simulations.bench.features.gaps import Job, Row
 from simulations.bench.lab import to_stderr
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-    from contextlib import AsyncExitStack
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 __all__ = ["Input", "Operation", "Run", "Trial", "require"]
 

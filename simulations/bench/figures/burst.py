@@ -1,16 +1,11 @@
 """Delivery ratio and duration of a burst of 1,000 events from one agent."""
 
-from __future__ import annotations
-
 import asyncio
 import time
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.lab import Lab, Pool
 
 EVENTS = 1000
 WITHIN = 45.0

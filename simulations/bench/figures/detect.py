@@ -1,20 +1,14 @@
 """Time to detect a killed agent."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.bench.lab import Lab, Pool
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.participant import Participant
 
 WITHIN = 60.0
 

@@ -1,7 +1,5 @@
 """Latency and network cost of single user events."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

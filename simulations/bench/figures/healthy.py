@@ -1,10 +1,7 @@
 """What ``report_checks`` costs while all checks pass, beside a release that runs without it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.idle import window
@@ -12,9 +9,7 @@ from simulations.bench.participant import RELEASE, AgentParticipant
 from simulations.local.agent import HOST
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.lab import Lab, Pool
 
 WARM_UP = 60.0
 """Seconds by which each agent has made its first push/pull."""

@@ -1,15 +1,10 @@
 """CPU, traffic and memory of an idle agent."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.local.usage import cpu_seconds, memory
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.lab import Lab, Pool
 
 MIB = 1 << 20
 

@@ -1,16 +1,11 @@
 """Time to complete views when all agents join through the first one at once."""
 
-from __future__ import annotations
-
 import asyncio
 import time
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
+lazy from simulations.bench.lab import Lab
 
 WITHIN = 15.0
 

@@ -4,15 +4,13 @@ The baseline is a pure Serf pool. Only the odd-numbered agents are measured, and
 Serf. Their delivery ratio, latency, queues, CPU time and traffic should not get worse.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 import time
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Sequence
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.detect import kill
@@ -23,12 +21,8 @@ from simulations.bench.lab import share
 from simulations.bench.news import Kind
 from simulations.bench.participant import SerfParticipant
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
-
-    from simulations.bench.lab import Lab, Pool
-    from simulations.bench.traffic import Traffic
+lazy from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.traffic import Traffic
 
 RATES = (20, 40)
 """Events per second; a pure pool sustains both."""
@@ -164,7 +158,7 @@ class Meter:
 
     seconds: float
     cpu: list[float]
-    traffic: Traffic | None
+    traffic: "Traffic | None"
 
     @classmethod
     def read(cls, lab: Lab, agents: Sequence[SerfParticipant]) -> Meter:

@@ -4,13 +4,11 @@ Each agent has a network namespace of its own here. On a shared loopback, a fire
 which agent opened a TCP connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Iterable, Sequence
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.detect import kill
@@ -18,12 +16,8 @@ from simulations.bench.news import Kind
 from simulations.bench.participant import OBSERVED, RELEASE
 from simulations.cluster.network.machines import GATEWAY
 from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Sequence
-
-    from simulations.bench.lab import Lab, Pool
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.participant import Participant
 
 SYSTEMS = {"serf", "agent", RELEASE}
 """The systems that a lab can start on machines."""

@@ -1,21 +1,15 @@
 """Lifeguard's experiment: pause some agents repeatedly and count false accusations."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.bench.lab import Lab, Pool
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.participant import Participant
 
 
 @dataclass(frozen=True, slots=True)

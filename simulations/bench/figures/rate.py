@@ -1,21 +1,15 @@
 """The highest event rate that a pool sustains without losses or long delays."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.lab import Lab, Pool, share
 from simulations.bench.news import Kind
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.participant import Participant
 
 FIRST = 25.0
 HIGHEST = 3200.0

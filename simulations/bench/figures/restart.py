@@ -3,8 +3,6 @@
 Peers take a port that stays closed as evidence of a failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -12,15 +10,12 @@ import socket
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.participant import Participant
 
 SPIN = (sys.executable, "-c", "while True: pass")
 

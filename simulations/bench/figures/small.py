@@ -4,12 +4,9 @@ One pool gives all quantities, since starting it takes longest. The goals are ra
 release, except for detection, which is all that is measured of Serf.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.burst import burst
@@ -17,9 +14,7 @@ from simulations.bench.figures.detect import kill
 from simulations.bench.figures.event import EVENTS_EACH, WITHIN
 from simulations.bench.figures.idle import window
 from simulations.bench.participant import RELEASE
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab, Pool
+lazy from simulations.bench.lab import Lab, Pool
 
 BURST = 500
 APART = 0.3

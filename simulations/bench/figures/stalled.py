@@ -1,16 +1,11 @@
 """Time until a member that keeps stalling announces a killed agent."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.detect import kill
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
-    from simulations.local.process import Process
+lazy from simulations.bench.lab import Lab
+lazy from simulations.local.process import Process
 
 STOPPED = 0.3
 RUNNING = 0.02

@@ -5,16 +5,11 @@ leader, and equally fast as server or client. Starting one agent measures how lo
 Starting a whole pool at once mostly measures CPU time.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
+lazy from simulations.bench.lab import Lab
 
 TRIALS_EACH = 3
 

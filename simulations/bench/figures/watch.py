@@ -1,21 +1,15 @@
 """The CPU that a pool uses while a client at each agent watches ``/v1/event/list``."""
 
-from __future__ import annotations
-
 import asyncio
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.bench.figure import Figure, Quantity, Samples
 from simulations.bench.load import Answer, LoadError, checked, connected, encode
 from simulations.bench.participant import RELEASE_NODE, HttpParticipant
 from simulations.local.usage import cpu_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.bench.lab import Lab
-    from simulations.bench.participant import Participant
+lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.participant import Participant
 
 RATE = 50
 LISTED = 256

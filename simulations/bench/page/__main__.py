@@ -1,12 +1,10 @@
 """``python -m simulations.bench.page``: measure the figures of the manual, and write them there."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.system.extras import install_hint
 from gossip.system.paths import exists
@@ -17,9 +15,6 @@ from simulations.bench.page.parts import ALIASES, PARTS
 from simulations.bench.page.results import LOOP, Results, conditions
 from simulations.bench.page.writing import PAGES, missing, write
 from simulations.reports import plots
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 PROGRAM = "python -m simulations.bench.page"
 STORED = "docs/performance.json"

@@ -4,21 +4,16 @@ A figure of another day also holds that day's machine and interpreter. Only a pa
 this release has become slower.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from simulations.bench.page.parts import PARTS
 from simulations.bench.page.rows import NAMES, PAIRED
 from simulations.bench.page.writing import is_behind, median
 from simulations.bench.participant import RELEASE, RELEASE_NODE
 from simulations.reports.tables import text_table
-
-if TYPE_CHECKING:
-    from simulations.bench.page.parts import Part
-    from simulations.bench.page.results import Results
+lazy from simulations.bench.page.parts import Part
+lazy from simulations.bench.page.results import Results
 
 __all__ = ["pairs_table", "with_release"]
 

@@ -1,19 +1,14 @@
 """The benchmark commands behind the page, and how to run them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess
 import tempfile
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from simulations.local.python import python_module
-
-if TYPE_CHECKING:
-    from simulations.bench.page.results import PartSamples
+lazy from simulations.bench.page.results import PartSamples
 
 __all__ = ["ALIASES", "PARTS", "Part"]
 

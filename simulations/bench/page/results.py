@@ -1,7 +1,5 @@
 """The stored samples of the page, and the conditions under which they were measured."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """The figures that the page and the README show."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from simulations.bench.plan_size import SIZES

@@ -1,24 +1,18 @@
 """Turn stored results into the generated parts of the pages, and into plots."""
 
-from __future__ import annotations
-
 import math
 import re
 import statistics
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 from simulations.bench.page.rows import NAMES, OURS, PER_CPU, SPREAD, TABLES
 from simulations.reports import plots
 from simulations.reports.scenario import Curve, Dots, Lines
 from simulations.reports.tables import markdown_table
 from simulations.reports.units import number
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from simulations.bench.page.results import Results
-    from simulations.bench.page.rows import Row, Table
+lazy from simulations.bench.page.results import Results
+lazy from simulations.bench.page.rows import Row, Table
 
 __all__ = ["PAGES", "is_behind", "median", "missing", "updated", "write"]
 

@@ -6,10 +6,6 @@ For S16 (the HTTP index), they check the registry version from which the index d
 tested with the snapshot files. The world itself reports S20 (no input crashes a node).
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from simulations.campaign.checkers.brief import BriefStatesSuffice
 from simulations.campaign.checkers.clocks import LTimes
 from simulations.campaign.checkers.deliveries import Deliveries
@@ -41,9 +37,7 @@ from simulations.campaign.checkers.telling import (
     LeaveIsFinal,
 )
 from simulations.campaign.checkers.verdicts import NoVerdictOnTheLiving
-
-if TYPE_CHECKING:
-    from simulations.world.watch import Checker
+lazy from simulations.world.watch import Checker
 
 __all__ = ["CHECKERS"]
 

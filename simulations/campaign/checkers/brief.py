@@ -1,20 +1,14 @@
 # ruff: noqa: D102 - `Checker` defines and documents the hooks
 """The checker for the states that leave out the ring's numbered events (E14)."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.world.hooks import assign, named
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from gossip.events import UserEvent
-    from gossip.serf.node import Node
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
+lazy from gossip.events import UserEvent
+lazy from gossip.serf.node import Node
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
 __all__ = ["BriefStatesSuffice"]
 

@@ -1,20 +1,15 @@
 # ruff: noqa: D102 - `Checker` documents the hooks
 """Checkers for Lamport clocks (S8 and S9)."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
-from typing import TYPE_CHECKING
 
 from gossip.driver.snapshot_file import FLUSH_INTERVAL
 from gossip.events import UserEvent
 from gossip.serf.snapshot import CLOCK_GAP
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from gossip.events import Event
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
+lazy from gossip.events import Event
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
 __all__ = ["LTimes"]
 

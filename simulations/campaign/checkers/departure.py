@@ -5,19 +5,13 @@ have heard of its end. A node that has reaped it in time therefore counts as sho
 One that has dropped it early, or has never listed it, does not.
 """
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from gossip.events import MemberStatus
 from simulations.world.hooks import call_before, named
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip.serf.status.members import SerfMember
-    from simulations.world.host import Host
+lazy from gossip.serf.status.members import SerfMember
+lazy from simulations.world.host import Host
 
 __all__ = ["Departure"]
 

@@ -1,24 +1,19 @@
 # ruff: noqa: D102 - `Checker` defines and documents the hooks
 """The checker for handlers that want only the latest event (E8)."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import combinations
 from math import inf
-from typing import TYPE_CHECKING
 
 from gossip.consul_events import serf_event
 from gossip.events import UserEvent
 from gossip.serf.event_log.latest import Latest
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from gossip.consul_events import FiredEvent
-    from gossip.events import Event
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.events import Event
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
 __all__ = ["LatestHandlers"]
 

@@ -1,15 +1,9 @@
 # ruff: noqa: D102 - `Checker` defines and documents the hooks
 """The checker for members that move to another address (S23)."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from gossip.swim.members import Status
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from simulations.world.watch import Transition
+lazy from simulations.world.watch import Transition
 
 __all__ = ["LiveHolderStays"]
 

@@ -1,18 +1,13 @@
 # ruff: noqa: D102 - `Checker` defines and documents the hooks
 """The checker that pools share no messages (S12). `NoForeignMember` checks their members."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
 
 from gossip.events import QueryReceived, UserEvent
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from gossip.events import Event
-    from simulations.world.host import Host
-    from simulations.world.watch import Watch
+lazy from gossip.events import Event
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Watch
 
 __all__ = ["NoForeignMessage"]
 

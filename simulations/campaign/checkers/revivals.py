@@ -1,19 +1,14 @@
 # ruff: noqa: D102 - `Checker` defines and documents the hooks
 """The checker for members that old news brings back (S24)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from math import inf
-from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
 from simulations.world.watch import Checker
-
-if TYPE_CHECKING:
-    from gossip.serf.status.members import SerfMember
-    from simulations.world.host import Host
-    from simulations.world.watch import Transition, Watch
+lazy from gossip.serf.status.members import SerfMember
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Transition, Watch
 
 __all__ = ["NoRevival"]
 

@@ -1,21 +1,16 @@
 """Real files that lose their unsynced data in a power cut, and syncs that take virtual time."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from contextvars import copy_context
-from typing import TYPE_CHECKING, override
+from typing import override
+lazy from collections.abc import Callable
+lazy from pathlib import Path
+lazy from random import Random
 
 from gossip.system.paths import is_file
 from gossip.system.worker import Done, Worker
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-    from random import Random
-
-    from simulations.virtual import VirtualLoop
+lazy from simulations.virtual import VirtualLoop
 
 __all__ = ["Contents", "Disk", "DiskWorker"]
 

@@ -1,7 +1,5 @@
 """Plays a story with whole library members in virtual time, and tells the witness what happens."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import ExitStack, suppress
@@ -9,8 +7,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
+lazy from collections import Counter
+lazy from collections.abc import Coroutine
 
 from gossip import Cluster, Config, JoinError
 from simulations.campaign.stories.disks import Disk, DiskWorker
@@ -18,14 +18,9 @@ from simulations.campaign.stories.witness import Witness
 from simulations.plans.shrink import Shortening
 from simulations.virtual import VirtualLoop, VirtualMachine
 from simulations.world.hooks import named, replaced
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Coroutine
-
-    from gossip.consul_events import FiredEvent
-    from gossip.system.worker import Worker
-    from simulations.campaign.stories.story import Act, Story
+lazy from gossip.consul_events import FiredEvent
+lazy from gossip.system.worker import Worker
+lazy from simulations.campaign.stories.story import Act, Story
 
 __all__ = ["Outcome", "play", "shortest"]
 

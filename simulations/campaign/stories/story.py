@@ -1,7 +1,5 @@
 """What happens in a story, and how a seed draws it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
 from typing import Literal

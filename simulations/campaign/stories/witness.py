@@ -3,15 +3,10 @@
 It imports nothing of the product, and sees no Lamport time and no floor.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from math import inf
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+lazy from collections.abc import Callable, Mapping
 
 __all__ = ["Witness"]
 

@@ -1,18 +1,12 @@
 """Partitions and cuts without namespaces: the agents share loopback, and cut their own sockets."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from simulations.cluster.network.network import Network
 from simulations.local.walls import Cut
 from simulations.plans.active import CUTS
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.local.walls import Walls
-    from simulations.plans.active import Fault
+lazy from simulations.local.walls import Walls
+lazy from simulations.plans.active import Fault
 
 __all__ = ["LoopbackNetwork"]
 

@@ -17,8 +17,6 @@ a step has made stay. The command of a ``run`` or ``expect`` step goes on, cut o
 nodes, unless a power cut kills it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -7,18 +7,13 @@ The copy follows ``join`` and ``new_address`` at once, but a running program may
 does for 5 s. If the system forbids the mount, the run continues with a warning.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Mapping
 
 from gossip.system.paths import exists
 from simulations.local.mounts import mount_file, private_mounts, unmount
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
 
 __all__ = ["Names"]
 

@@ -4,13 +4,13 @@ Faults refer to node names, but kernel rules refer to addresses. The rules are r
 fault or an address changes. So are the relay's slow links.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Mapping
+lazy from pathlib import Path
 
 from simulations.cluster.network.machines import RELAY_DEVICE
 from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
@@ -20,13 +20,8 @@ from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from simulations.plans.active import CUTS, ActiveFaults
 from simulations.world.network import Weather
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
-
-    from simulations.cluster.network.machines import Router
-    from simulations.plans.active import Fault
+lazy from simulations.cluster.network.machines import Router
+lazy from simulations.plans.active import Fault
 
 __all__ = ["BY_RULES", "BY_THE_RELAY", "Network"]
 

@@ -3,12 +3,10 @@
 All rules of a namespace are in one table, which is replaced atomically.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 from simulations.local.nftables import (
     APPEND,
@@ -28,9 +26,6 @@ from simulations.local.nftables import (
     nest,
     number,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
 
 __all__ = ["Among", "Rule", "packet_counts", "replace_rules"]
 

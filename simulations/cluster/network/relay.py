@@ -15,8 +15,6 @@ meanwhile. On two cores, the relay adds about 0.1 ms to a round trip, and limits
 about 45 MB/s. Up to 20,000 packets can wait for it, and it can hold as many.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -31,15 +29,12 @@ from dataclasses import asdict
 from functools import lru_cache
 from heapq import heappop, heappush
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from collections.abc import Mapping
 
 from simulations.cluster.network.machines import TUN
 from simulations.world.network import Network, SlowLink, Weather
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from simulations.world.host import Host
+lazy from simulations.world.host import Host
 
 __all__ = ["MAX_HELD", "Relay"]
 

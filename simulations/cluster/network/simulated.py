@@ -1,19 +1,14 @@
 """The network faults of whole agents in virtual time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from pathlib import Path
 
 from simulations.cluster.network.network import Network
 from simulations.plans.active import CUTS
 from simulations.world.network import SlowLink
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.plans.active import Fault
-    from simulations.virtual import VirtualLoop
-    from simulations.world.host import Host
+lazy from simulations.plans.active import Fault
+lazy from simulations.virtual import VirtualLoop
+lazy from simulations.world.host import Host
 
 __all__ = ["SimulatedNetwork"]
 

@@ -4,8 +4,6 @@ A child tries them. Ubuntu creates a namespace and then refuses to configure it,
 that asked stays in it, with its loopback down.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

@@ -8,18 +8,14 @@ That can take about a minute, and the run does not wait for it. If the run ends 
 a lower bound, and ``complete`` is false under ``moves`` in ``report.json``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import groupby
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.cluster.results.moves import Listing, Move, View
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.moves import Listing, Move, View
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["Acceptance", "acceptances", "behind_in_the_end"]
 
@@ -28,7 +24,7 @@ __all__ = ["Acceptance", "acceptances", "behind_in_the_end"]
 class Acceptance:
     """What the other running nodes made of one move."""
 
-    move: Move
+    move: "Move"
     seconds: float
     """Until all listed the node alive at its new address. Only a lower bound unless `is_complete`."""
     pending: list[tuple[float, float]]

@@ -1,23 +1,17 @@
 """When all nodes showed exactly the running nodes alive, and how long that took after each step."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import dataclass
 from heapq import merge
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from simulations.cluster.results.acceptances import acceptances
 from simulations.cluster.results.reach import listed
 from simulations.local.agent import ALIVE
 from simulations.reports.times import first_after
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from simulations.cluster.results.record import Deed, Record
+lazy from simulations.cluster.results.record import Deed, Record
 
 __all__ = [
     "Recovery",
@@ -34,7 +28,7 @@ __all__ = [
 class Recovery:
     """What followed the end of one step."""
 
-    deed: Deed
+    deed: "Deed"
     took: float | None
     """The seconds until all agreed. None if the next step that affects members came first, or the end."""
     waited: float

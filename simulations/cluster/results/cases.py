@@ -1,11 +1,9 @@
 """Judge a `Record`: one `Case` per expectation, command and program, and for the pool, with the evidence."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from simulations.cluster.results.agreement import settled, wrong_view
 from simulations.cluster.results.evidence import (
@@ -22,13 +20,9 @@ from simulations.cluster.results.workload import NOTHING_TO_CHECK, workload_case
 from simulations.plans.steps import WAN
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from simulations.cluster.results.outcomes import ProgramRun, Verdict
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan, Step
+lazy from simulations.cluster.results.outcomes import ProgramRun, Verdict
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan, Step
 
 __all__ = ["cases_of", "expected", "has_failed", "is_excused", "judge", "pool_case", "summary"]
 

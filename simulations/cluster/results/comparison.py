@@ -1,11 +1,10 @@
 """The figures of one plan on real processes beside those in the simulator."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import asdict, dataclass
 from statistics import median
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from simulations.cluster.results.alarms import accused
 from simulations.cluster.results.cases import cases_of
@@ -15,13 +14,9 @@ from simulations.cluster.results.reach import event_reaches, kill_reaches
 from simulations.cluster.results.record import ONE_WAY
 from simulations.cluster.results.record_json import record_json
 from simulations.cluster.results.samples import api_delay
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from simulations.cluster.results.reach import Reach
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.reach import Reach
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["COMPARED", "TOLERANCE", "WITHIN", "Comparison"]
 
@@ -52,7 +47,7 @@ class Comparison:
     The virtual runs use seeds 1, 2, ... and the latency measured in the real run.
     """
 
-    plan: Plan
+    plan: "Plan"
     real: Record
     virtual: Sequence[Record]
 

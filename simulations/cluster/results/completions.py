@@ -5,20 +5,14 @@ step took 28.5 s. If that node never gets it, the step took infinitely long, how
 were. `simulations.cluster.results.reach` decides which nodes count for an event or a kill.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.reach import event_reaches, kill_reaches
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.cluster.results.reach import Reach
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.reach import Reach
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["completions"]
 

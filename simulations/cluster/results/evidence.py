@@ -1,25 +1,19 @@
 """Choose the lines of outputs and logs that explain a failure."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections import deque
 from datetime import UTC, datetime
 from itertools import islice
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
+lazy from pathlib import Path
 
 from gossip.system.paths import is_file
 from simulations.local.ports import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import earlier_log
 from simulations.reports.junit import Excerpt
 from simulations.reports.text import shortened
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
-
-    from simulations.cluster.results.record import Deed, Record
+lazy from simulations.cluster.results.record import Deed, Record
 
 __all__ = [
     "end_of_log",

@@ -1,19 +1,13 @@
 """The figures of ``run``, ``cluster`` and ``compare``, under their names in ``report.json``."""
 
-from __future__ import annotations
-
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Sequence
 
 from simulations.cluster.results.record import STARTS
 from simulations.cluster.results.samples import Samples
 from simulations.plans.active import CUTS
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from simulations.cluster.results.agreement import Recovery
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.agreement import Recovery
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["figures"]
 

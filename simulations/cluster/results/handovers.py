@@ -3,15 +3,10 @@
 A member that ends in order gives its last events to a peer, or reports that they may be lost.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from simulations.local.agent import ALIVE, FAILED
-
-if TYPE_CHECKING:
-    from simulations.cluster.results.record import Fired, Life, Record
+lazy from simulations.cluster.results.record import Fired, Life, Record
 
 __all__ = ["was_handed_over"]
 

@@ -1,7 +1,5 @@
 """How much gossip of the joins the nodes still had to send, from second 0 on."""
 
-from __future__ import annotations
-
 from statistics import fmean
 
 __all__ = ["JoinQueues"]

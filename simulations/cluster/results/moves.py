@@ -1,12 +1,7 @@
 """Nodes that restart at a new address, and the addresses at which the others list them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from collections.abc import Callable
 
 __all__ = ["Listing", "Move", "Moves", "View"]
 

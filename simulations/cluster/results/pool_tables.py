@@ -1,9 +1,8 @@
 """The tables that a report of several datacenters adds: each pool, and the events between them."""
 
-from __future__ import annotations
-
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Sequence
 
 from simulations.cluster.results.acceptances import behind_in_the_end
 from simulations.cluster.results.agreement import agreements, settled
@@ -14,13 +13,9 @@ from simulations.local.agent import FAILED
 from simulations.plans.steps import datacenter_of
 from simulations.reports.text import shortened
 from simulations.reports.units import duration
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.cluster.results.datacenters import Crossing
-    from simulations.cluster.results.record import Record
-    from simulations.cluster.results.table import Table
+lazy from simulations.cluster.results.datacenters import Crossing
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.table import Table
 
 __all__ = ["pool_notes", "pool_tables"]
 

@@ -4,18 +4,13 @@ Only names and sizes are compared. So no text says that nothing was lost: a writ
 can be undone without changing its size.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Sequence
 
 from simulations.reports.text import printable
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.cluster.results.table import Table
-    from simulations.local.folder_sizes import FileChange
+lazy from simulations.cluster.results.table import Table
+lazy from simulations.local.folder_sizes import FileChange
 
 __all__ = ["MOST_CHANGES", "CutFolder", "PowerCut", "dropped_text", "power_cut_table"]
 
@@ -41,7 +36,7 @@ class CutFolder:
     """False if the folder had more files than could be listed."""
     changed: int
     """How many entries the cut has changed."""
-    changes: Sequence[FileChange]
+    changes: "Sequence[FileChange]"
     """The first `MOST_CHANGES` of those."""
 
     @property

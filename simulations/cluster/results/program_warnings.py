@@ -4,18 +4,12 @@ None of these fails the run, because each also occurs in correct plans: a progra
 something up, a script may kill its own helper, and a full disk may be meant for the agent.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from simulations.cluster.results.evidence import status_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from simulations.cluster.results.outcomes import ProgramRun
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.outcomes import ProgramRun
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["program_warnings"]
 

@@ -1,9 +1,7 @@
 """A `Record` and its figures as the fields of ``report.json``."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from simulations.cluster.results.acceptances import acceptances
 from simulations.cluster.results.agreement import recoveries, settled
@@ -17,9 +15,7 @@ from simulations.cluster.results.reach import (
     silent,
     undelivered,
 )
-
-if TYPE_CHECKING:
-    from simulations.cluster.results.record import Record
+lazy from simulations.cluster.results.record import Record
 
 __all__ = ["expectations", "record_json"]
 

@@ -4,18 +4,14 @@
 Each read costs time in proportion to what it printed, however many writes it lacks.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import filterfalse, islice, pairwise
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Container, Iterable, Iterator, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Sequence
-
-    from simulations.cluster.results.history import History, Read, Write
+lazy from simulations.cluster.results.history import History, Read, Write
 
 __all__ = ["FinalReads", "Findings", "Gap", "Recovery", "check", "lost_values", "unwritten_values"]
 
@@ -34,8 +30,8 @@ def unwritten_values[Value](possible: Container[Value], present: Iterable[Value]
 class FinalReads:
     """The last read of each node that ran in the end."""
 
-    answers: Sequence[Read] = ()
-    failures: Sequence[Read] = ()
+    answers: "Sequence[Read]" = ()
+    failures: "Sequence[Read]" = ()
     stable: bool = False
     """No node's values changed for long enough to trust them."""
 
@@ -66,31 +62,31 @@ class Gap(NamedTuple):
 class Findings:
     """The result of a workload."""
 
-    history: History
+    history: "History"
     final: FinalReads | None
     """None if the run was stopped before the final reads ended."""
     gap: Gap
     """The longest one, over all nodes together."""
     node_gaps: dict[str, Gap]
-    lost: list[Write] = field(default_factory=list)
+    lost: "list[Write]" = field(default_factory=list)
     recovery: Recovery | None = None
     """None if the run was stopped early."""
     recovered: set[str] = field(default_factory=set)
     """The nodes on which a write that began after the final heal was acknowledged."""
     stable_for: float = 0.0
     """The seconds for which the final reads had to stay the same."""
-    read_losses: list[Write] = field(default_factory=list)
+    read_losses: "list[Write]" = field(default_factory=list)
     """The lost writes that some read had shown. These cannot be merely late."""
-    vanished: dict[int, Read] = field(default_factory=dict)
+    vanished: "dict[int, Read]" = field(default_factory=dict)
     """Unknown writes that were read and are in no final read, each with its first read."""
     disputed: set[int] = field(default_factory=set)
     """Values that some final reads have, and others lack."""
-    unwritten: dict[int, Read] = field(default_factory=dict)
+    unwritten: "dict[int, Read]" = field(default_factory=dict)
     """Values that nobody had written, each with the first read that showed it."""
-    refused_but_read: dict[int, Read] = field(default_factory=dict)
+    refused_but_read: "dict[int, Read]" = field(default_factory=dict)
     """Values whose write was refused, each with the first read that showed it."""
-    duplicates: dict[int, Read] = field(default_factory=dict)
-    stale: list[tuple[Read, Write]] = field(default_factory=list)
+    duplicates: "dict[int, Read]" = field(default_factory=dict)
+    stale: "list[tuple[Read, Write]]" = field(default_factory=list)
     """Each stale read, with the oldest write that it lacks."""
 
     @property

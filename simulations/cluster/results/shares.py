@@ -1,21 +1,15 @@
 """Plots of the share of nodes that have seen an event or detected a kill, over time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from simulations.cluster.results.reach import event_reaches, kill_reaches
 from simulations.reports.scenario import Curve, Lines
 from simulations.reports.text import shortened
 from simulations.reports.units import unit_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["compared_plots", "record_plots"]
 
@@ -91,7 +85,7 @@ class _Kind:
     title: str
     since: str
     one: str
-    of: Callable[[Record], dict[str, _Notices]]
+    of: "Callable[[Record], dict[str, _Notices]]"
 
 
 EVENTS = _Kind(

@@ -4,17 +4,13 @@ The labels of a plan differ, and no other column begins with ``step_``, so no tw
 beginning also keeps a spreadsheet from running a label as a formula.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from simulations.cluster.results.completions import completions
 from simulations.cluster.results.samples import Figure, Kind
-
-if TYPE_CHECKING:
-    from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["measure_steps", "step_figure"]
 

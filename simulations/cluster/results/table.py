@@ -1,7 +1,5 @@
 """The type of the tables that summaries and reports show."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 __all__ = ["Table"]

@@ -9,17 +9,11 @@ late failover may still discard one. So the values must also stay the same for a
 Missing writes that nobody has read get all of that time, because they may still be in a queue.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.cluster.results.set_checks import FinalReads, lost_values
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.cluster.results.history import History, Read
-    from simulations.plans.workload_table import Workload
+lazy from simulations.cluster.results.history import History, Read
+lazy from simulations.plans.workload_table import Workload
 
 __all__ = ["Agreement"]
 

@@ -5,23 +5,17 @@ A fault of a single program does not affect the client, and a pause does not cou
 lines, surrounding spaces and CRLF. Any other text makes it a failed read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping, Sequence
 
 from gossip.system.paths import exists
 from simulations.local.program import Program
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from simulations.cluster.host import Host
-    from simulations.cluster.pool import Pool
-    from simulations.cluster.results.history import Operation, Read, Write
-    from simulations.plans.workload_table import Workload
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.pool import Pool
+lazy from simulations.cluster.results.history import Operation, Read, Write
+lazy from simulations.plans.workload_table import Workload
 
 __all__ = ["WATCH_INTERVAL", "Client"]
 

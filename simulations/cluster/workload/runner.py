@@ -7,27 +7,22 @@ program down. A final read that times out gets twice the time in the next round,
 ``agree_within``. If no read has ever succeeded, the run gives up after three times ``stable_for``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
 import json
-from typing import TYPE_CHECKING, TextIO
+from typing import TextIO
+lazy from collections.abc import Awaitable, Callable
+lazy from pathlib import Path
 
 from simulations.cluster.results.history import History, Read, Write
 from simulations.cluster.results.set_checks import FinalReads, Recovery, check
 from simulations.cluster.results.workload import HISTORY, LOST, lost_lines, warnings_of
 from simulations.cluster.workload.agreement import Agreement
 from simulations.cluster.workload.client import WATCH_INTERVAL, Client
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from pathlib import Path
-
-    from simulations.cluster.pool import Pool
-    from simulations.cluster.results.record import Record
-    from simulations.plans.workload_table import Workload
+lazy from simulations.cluster.pool import Pool
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.workload_table import Workload
 
 __all__ = ["WorkloadRunner"]
 

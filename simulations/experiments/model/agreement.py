@@ -1,22 +1,16 @@
 """Compare the model with the exact simulator over many seeds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf, isinf, sqrt
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 import numpy as np
 
 from simulations.experiments.model.detection import detect
 from simulations.experiments.model.exact import exact_detection, exact_spread
 from simulations.experiments.model.spread import quantile, spread
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.experiments.model.spread import Floats, Pool
+lazy from simulations.experiments.model.spread import Floats, Pool
 
 __all__ = ["SHARES", "Agreement", "compare_detection", "compare_spread", "event"]
 

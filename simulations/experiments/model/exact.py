@@ -1,20 +1,14 @@
 """Measurements from the exact simulator, for validating the model."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 import numpy as np
 
 from gossip.events import MemberFailed, UserEvent
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from simulations.experiments.model.spread import Floats, Pool
-    from simulations.world.host import Host
+lazy from simulations.experiments.model.spread import Floats, Pool
+lazy from simulations.world.host import Host
 
 __all__ = ["ObservedWorld", "exact_detection", "exact_spread"]
 

@@ -1,11 +1,9 @@
 """Capacity planning figures and plots from the model."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from math import ceil, inf
 from statistics import fmean
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 import numpy as np
 
@@ -14,11 +12,7 @@ from simulations.experiments.model.detection import detect, probe_failure
 from simulations.experiments.model.spread import quantile, spread
 from simulations.reports.scenario import Curve, Lines
 from simulations.reports.units import unit_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.experiments.model.spread import Floats, Pool
+lazy from simulations.experiments.model.spread import Floats, Pool
 
 __all__ = ["DEATH_IN_FIGURES", "KILLED", "OURS", "SILENT", "TICKS", "Expected", "plan", "plots"]
 

@@ -14,27 +14,20 @@ The model simplifies the core in two ways. A member's targets form an arithmetic
 Targets that already sent the broadcast are skipped at random instead of being tracked.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import ceil, floor, inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import numpy as np
+lazy import numpy.typing as npt
 
 from gossip.serf.user_events.neighbors import neighbor_count
 from gossip.swim.broadcast import EVIDENCE_LEAST, EVIDENCE_SHARE, MAX_KNOWN, retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE, TAIL_TICKS
+lazy from gossip.config import Config
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import numpy.typing as npt
-
-    from gossip.config import Config
-
-    Floats = npt.NDArray[np.float64]
-    Members = npt.NDArray[np.int32]
+type Floats = npt.NDArray[np.float64]
+type Members = npt.NDArray[np.int32]
 
 __all__ = ["Pool", "Spread", "quantile", "spread"]
 
@@ -61,7 +54,7 @@ class Pool:
     """
 
     members: int
-    config: Config
+    config: "Config"
     latency: float = 0.0005
     loss: float = 0.0
 

@@ -1,11 +1,10 @@
 """What early verdicts cost: members announced as failed in troubles that are not deaths."""
 
-from __future__ import annotations
-
 from functools import partial
 from math import sqrt
 from statistics import fmean, pstdev
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from gossip.events import MemberFailed
 from simulations.experiments.scenarios.support import troubles
@@ -27,11 +26,7 @@ from simulations.reports.scenario import (
 )
 from simulations.world.network import Rejection
 from simulations.world.switches import without
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["ADVERSARIES", "SCENARIO"]
 

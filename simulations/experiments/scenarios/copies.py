@@ -1,11 +1,9 @@
 """Packets and delays of user events, with copies to neighbors and with Serf's full number."""
 
-from __future__ import annotations
-
 from math import ceil
 from random import Random
-from typing import TYPE_CHECKING
 from unittest.mock import patch
+lazy from collections.abc import Sequence
 
 from gossip.events import UserEvent
 from gossip.serf.user_events import neighbors
@@ -24,11 +22,7 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

@@ -1,9 +1,7 @@
 """Time until a death is announced everywhere, with and without early verdicts."""
 
-from __future__ import annotations
-
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.events import MemberFailed
 from simulations.experiments.scenarios.support.detectors import Detector
@@ -24,11 +22,7 @@ from simulations.reports.scenario import (
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
 from simulations.world.switches import without
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

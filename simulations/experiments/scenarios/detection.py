@@ -1,8 +1,6 @@
 """Detection time and false accusations as a function of packet loss."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from gossip.config import Config
 from gossip.events import MemberFailed
@@ -24,13 +22,9 @@ from simulations.reports.scenario import (
 )
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from simulations.experiments.scenarios.support.recorder import Told
-    from simulations.reports.scenario import Case, Measured, Run
-    from simulations.world.host import Host
+lazy from simulations.experiments.scenarios.support.recorder import Told
+lazy from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

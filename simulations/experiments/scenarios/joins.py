@@ -1,8 +1,6 @@
 """A join storm: all members of a pool start at once and join through the same three seeds."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from simulations.experiments.scenarios.support.theory import rumor_rounds
@@ -20,11 +18,7 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

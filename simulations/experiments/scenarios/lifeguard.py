@@ -1,10 +1,8 @@
 """Lifeguard's experiment: slow members must not get healthy ones declared dead."""
 
-from __future__ import annotations
-
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.events import MemberFailed
 from simulations.experiments.scenarios.support.blocked import BlockedWorld
@@ -22,11 +20,7 @@ from simulations.reports.scenario import (
 )
 from simulations.world import switches
 from simulations.world.switches import Component
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

@@ -1,8 +1,6 @@
 """The traffic of an idle member as a function of pool size."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from gossip.swim.push_pull import push_pull_scale
@@ -22,11 +20,7 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

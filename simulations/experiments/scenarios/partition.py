@@ -1,11 +1,9 @@
 """Time to recover after a pool is split into two halves."""
 
-from __future__ import annotations
-
 from itertools import product
 from random import Random
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from gossip.events import MemberStatus
@@ -24,11 +22,7 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

@@ -1,8 +1,6 @@
 """Time until a sender has all receipts of an event, and until a large event is everywhere."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.events import UserEvent
 from gossip.wire.user_event import LARGE_MAX
@@ -22,11 +20,7 @@ from simulations.reports.scenario import (
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
 from simulations.world.world import NotReachedError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

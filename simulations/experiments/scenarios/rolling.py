@@ -1,8 +1,6 @@
 """A rolling restart: every member in turn stops, and starts again a moment later."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberLeft, MemberStatus
@@ -21,12 +19,8 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
-    from simulations.world.host import Host
+lazy from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

@@ -1,9 +1,7 @@
 """Time for a user event to reach 50 %, 99 % and all members, by pool size."""
 
-from __future__ import annotations
-
 from math import ceil
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from gossip.config import Config
 from gossip.events import UserEvent
@@ -27,11 +25,7 @@ from simulations.reports.scenario import (
 )
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

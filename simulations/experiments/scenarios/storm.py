@@ -1,8 +1,6 @@
 """Delivery ratio, latency and queue depth at rising event rates."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from gossip.config import Config
 from gossip.events import UserEvent
@@ -23,11 +21,7 @@ from simulations.reports.scenario import (
     select,
 )
 from simulations.world.shared import SharedWorld
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

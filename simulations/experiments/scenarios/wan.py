@@ -1,8 +1,7 @@
 """Two LAN pools whose servers share a WAN pool across a slow, lossy link."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
 
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberStatus, UserEvent
@@ -24,12 +23,8 @@ from simulations.reports.scenario import (
 )
 from simulations.world.network import Weather
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.reports.scenario import Case, Measured, Run
-    from simulations.world.host import Host
+lazy from simulations.reports.scenario import Case, Measured, Run
+lazy from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

@@ -1,21 +1,16 @@
 """Requests to random servers, and what each response promises."""
 
-from __future__ import annotations
-
 import base64
 import time
 from collections import Counter, defaultdict
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import random
+lazy from collections.abc import Sequence
 
 from simulations.local.wait import eventually
 from simulations.selftest.consistency.testbed import PATIENCE
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Sequence
-
-    from simulations.local.agent import LocalAgent
-    from simulations.selftest.consistency.register import Outcome
+lazy from simulations.local.agent import LocalAgent
+lazy from simulations.selftest.consistency.register import Outcome
 
 __all__ = ["Client", "Reply", "outcome_of"]
 

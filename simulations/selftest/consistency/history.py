@@ -1,16 +1,11 @@
 """What the workers saw. Each round has new keys, so it can be checked and forgotten."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterator
 
 from simulations.cluster.results.set_checks import lost_values, unwritten_values
 from simulations.selftest.consistency.locks import Acquisition, lock_problems
 from simulations.selftest.consistency.register import Operation, Outcome, is_linearizable
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
 
 __all__ = ["Round", "ViolationError"]
 

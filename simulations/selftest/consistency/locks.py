@@ -4,14 +4,9 @@ A session can expire at any moment on a slow machine. A worker therefore counts 
 until it sent the last request whose response showed that it still held the lock.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+lazy from collections.abc import Iterator, Sequence
 
 __all__ = ["LOCK_DELAY", "Acquisition", "lock_problems"]
 

@@ -1,20 +1,15 @@
 """The faults. A seed fixes their order and length, but not the timing of the processes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import AsyncExitStack
 from itertools import product
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from simulations.local.wait import eventually
 from simulations.selftest.consistency.testbed import PATIENCE, Testbed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from simulations.local.process import Process
+lazy from simulations.local.process import Process
 
 __all__ = ["Fault", "inflict", "schedule"]
 

@@ -1,15 +1,10 @@
 """A loopback TCP proxy that can stall traffic and drop etcd's responses."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing, suppress
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Callable
 
 from simulations.local.agent import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
 
 __all__ = ["Proxy"]
 

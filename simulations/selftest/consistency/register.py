@@ -1,12 +1,8 @@
 """Linearizability of one register: Wing and Gong's search, with Lowe's memo of visited states."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING, Literal, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal, NamedTuple
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 __all__ = ["Operation", "Outcome", "is_linearizable"]
 

@@ -1,14 +1,14 @@
 """One run: start the testbed, work under faults, wait for calm and compare the servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random
 import time
 from collections import Counter
 from itertools import cycle
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from simulations.local.wait import eventually
 from simulations.selftest.consistency.client import Client
@@ -16,10 +16,6 @@ from simulations.selftest.consistency.history import ViolationError
 from simulations.selftest.consistency.nemesis import Fault, inflict, schedule
 from simulations.selftest.consistency.testbed import PATIENCE, Testbed
 from simulations.selftest.consistency.workers import Workers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 __all__ = ["Run"]
 

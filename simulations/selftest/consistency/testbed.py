@@ -1,11 +1,10 @@
 """Three servers on three etcd members, with a proxy on every link to a member."""
 
-from __future__ import annotations
-
 import random
 import re
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 from simulations.local.agent import HOST, LocalAgent
 from simulations.local.ports import Ports
@@ -14,12 +13,7 @@ from simulations.local.wait import eventually
 from simulations.peers.etcd import EtcdCluster
 from simulations.selftest.consistency.history import ViolationError
 from simulations.selftest.consistency.proxy import Proxy
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from simulations.local.process import Process
+lazy from simulations.local.process import Process
 
 __all__ = ["PATIENCE", "Testbed"]
 

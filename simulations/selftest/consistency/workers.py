@@ -1,22 +1,16 @@
 """The workers, which use the store and record what they see."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import deque
 from itertools import count
-from typing import TYPE_CHECKING
+lazy import random
+lazy from collections.abc import Awaitable, Callable
 
 from simulations.selftest.consistency.history import Round, ViolationError
 from simulations.selftest.consistency.locks import LOCK_DELAY, Acquisition
 from simulations.selftest.consistency.register import Operation
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Awaitable, Callable
-
-    from simulations.selftest.consistency.client import Client, Reply
+lazy from simulations.selftest.consistency.client import Client, Reply
 
 __all__ = ["Workers"]
 

@@ -4,12 +4,10 @@ People deploy to real agents in virtual time, while machines fail. The exit stat
 ran where it should not, or a command said something other than what the handlers and checks did.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.selftest.deployments.draw import FEATURES, draw
 from simulations.selftest.deployments.situations import GRACE_SITUATIONS, SITUATIONS, situations_of
@@ -22,9 +20,6 @@ from simulations.selftest.search import (
     parse,
     print_situations,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 class _Deployments(Search[Story, Step, Counter[str]]):

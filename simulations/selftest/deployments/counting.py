@@ -4,14 +4,10 @@ A paused member counts at every agent, because the others still suspect it. A me
 disk of a restarted agent remembers blocks deployments and ``receipts -expect``, until it is retired.
 """
 
-from __future__ import annotations
+from typing import Any
+lazy from collections.abc import Collection, Iterator, Mapping
 
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from simulations.selftest.deployments.history import Command, History, Machine
+lazy from simulations.selftest.deployments.history import Command, History, Machine
 
 __all__ = ["judge_awaited", "judge_early", "judge_replacement", "judge_silent", "silent_members"]
 

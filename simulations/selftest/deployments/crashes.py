@@ -1,19 +1,13 @@
 """Draws a last round, in which a version crashes in a loop and a good one replaces it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from random import Random
 
 from simulations.selftest.deployments import machines, people
 from simulations.selftest.deployments.troubles import HEALTHY, Trouble
 from simulations.selftest.deployments.versions import CRASHES, LIMPS, QUITS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from random import Random
-
-    from simulations.selftest.deployments.story import Step
+lazy from simulations.selftest.deployments.story import Step
 
 __all__ = ["crash_round"]
 

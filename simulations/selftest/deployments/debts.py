@@ -4,17 +4,12 @@ An agent reports a loss to a handler's next run. So each calm only notes what ha
 story ends with one more event if a handler has yet to be told.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterator
 
 from simulations.selftest.deployments.turns import is_promised
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.selftest.deployments.history import Deployment, History, Machine
+lazy from simulations.selftest.deployments.history import Deployment, History, Machine
 
 __all__ = ["Debt", "debts_of", "is_open"]
 

@@ -1,15 +1,9 @@
 """The model of ``gossip receipts -expect``, in a calm fleet. Pure. See `verdict` for doubt."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from simulations.selftest.deployments.history import Health
 from simulations.selftest.deployments.verdict import is_noticeable, may_be_lost
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from simulations.selftest.deployments.history import History, Machine, Run
+lazy from simulations.selftest.deployments.history import History, Machine, Run
 
 __all__ = ["Expectation"]
 

@@ -7,20 +7,14 @@
 The seed's later rounds are left out, so that a story takes no longer than one without the option.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
+lazy from random import Random
 
 from simulations.selftest.deployments import machines, people, unlisted
 from simulations.selftest.deployments.history import VERDICT_TIME
 from simulations.selftest.deployments.troubles import HEALTHY
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from random import Random
-
-    from simulations.selftest.deployments.story import Step
+lazy from simulations.selftest.deployments.story import Step
 
 __all__ = ["GRACES", "with_graces"]
 

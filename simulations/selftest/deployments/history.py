@@ -1,7 +1,5 @@
 """What people, machines, handlers and checks really did. Pure. Times are virtual seconds."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from dataclasses import dataclass, field, replace

@@ -1,11 +1,8 @@
 """The steps that happen to machines, their disks and their network."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING
 
 from simulations.selftest.deployments.history import (
     ANCHOR,
@@ -18,9 +15,7 @@ from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.faults import make_fault
 from simulations.selftest.incidents.plan import Fault, Kind
 from simulations.selftest.incidents.record import DAY
-
-if TYPE_CHECKING:
-    from simulations.selftest.deployments.stage import Stage
+lazy from simulations.selftest.deployments.stage import Stage
 
 __all__ = [
     "AtAgent", "Calm", "Days", "FailOnce", "FillDisk", "Heal", "Incident", "Join", "Kill",

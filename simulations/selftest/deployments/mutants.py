@@ -5,21 +5,17 @@ After a change to `draw` or `troubles`, ``python -m simulations.selftest.deploym
 finds new seeds.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import textwrap
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 from simulations.selftest.deployments.draw import CI_SEEDS, draw
 from simulations.selftest.deployments.story import play
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["MUTANTS", "Mutant"]
 

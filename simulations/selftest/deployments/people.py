@@ -1,21 +1,16 @@
 """The steps that people take. A command runs in the background, beside the steps that follow it."""
 
-from __future__ import annotations
-
 import json
 import os
 from base64 import b64encode
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from simulations.selftest.deployments.history import ANCHOR, NEWS_TIME, Flags, Handler
 from simulations.selftest.deployments.machines import AtAgent
 from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from simulations.selftest.deployments.history import Deployment
-    from simulations.selftest.deployments.stage import Stage
+lazy from simulations.selftest.deployments.history import Deployment
+lazy from simulations.selftest.deployments.stage import Stage
 
 __all__ = [
     "AwaitCommands", "AwaitRun", "CheckUnits", "Deploy", "Forget", "KillCommands", "Leave",

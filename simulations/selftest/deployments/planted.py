@@ -1,9 +1,8 @@
 # ruff: noqa: SLF001 - many of the replaced methods are private
 """A planted bug for each rule about deployments, with a story that shows it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from contextlib import ExitStack
 
 from agent.commands.rollout import batches, turn
 from agent.commands.rollout.batches import Batches
@@ -38,10 +37,6 @@ from simulations.selftest.planted import Planted
 from simulations.selftest.planted.experiments import CALM
 from simulations.selftest.planted.mistakes import nothing, replacing, replacing_globals
 from simulations.world.hooks import named
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import ExitStack
 
 __all__ = ["BUGS"]
 

@@ -1,14 +1,9 @@
 """The model of retained events: which ones a calm pool must list (E11, E12). Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Mapping
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from simulations.selftest.deployments.history import Deployment
+lazy from simulations.selftest.deployments.history import Deployment
 
 __all__ = ["Change", "Retention"]
 
@@ -22,7 +17,7 @@ class Change:
         is_certain: it was confirmed, and cannot have been lost. Otherwise it may count or not.
     """
 
-    deployment: Deployment
+    deployment: "Deployment"
     holder: str
     forgets: bool = False
     is_certain: bool = False

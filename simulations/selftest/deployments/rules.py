@@ -1,23 +1,18 @@
 """Judges a history. Pure. Each violation begins with the number of its rule in tests/RULES.md."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator, Mapping
 
 from simulations.selftest.deployments.history import NEWS_TIME, Health
 from simulations.selftest.deployments.turns import judge_rollout
 from simulations.selftest.deployments.versions import BROKEN, GONE, SICK, crashes_after, suffix_of
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from simulations.selftest.deployments.expected import Expectation
-    from simulations.selftest.deployments.history import Command, Deployment, History, Machine, Run
-    from simulations.selftest.deployments.retention import Retention
-    from simulations.selftest.deployments.verdict import Verdict
+lazy from simulations.selftest.deployments.expected import Expectation
+lazy from simulations.selftest.deployments.history import Command, Deployment, History, Machine, Run
+lazy from simulations.selftest.deployments.retention import Retention
+lazy from simulations.selftest.deployments.verdict import Verdict
 
 __all__ = ["judge_calm", "judge_receipts"]
 

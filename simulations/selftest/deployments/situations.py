@@ -1,17 +1,11 @@
 """What a search of deployments should exercise, and what one story has."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.selftest.deployments.versions import LOOPS, SUFFIXES, crashes_after, suffix_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.selftest.deployments.history import History
-    from simulations.selftest.deployments.stage import Stage
+lazy from simulations.selftest.deployments.history import History
+lazy from simulations.selftest.deployments.stage import Stage
 
 __all__ = ["GRACE_SITUATIONS", "SITUATIONS", "situations_of"]
 

@@ -1,12 +1,11 @@
 """The handler, application and check of each machine. They replace programs, and write the history."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
+lazy from collections.abc import Coroutine, Iterator, Mapping
 
 from agent.config.blocks import GossipTuning
 from agent.decode import Body
@@ -16,12 +15,8 @@ from simulations.selftest.deployments.history import EVENT, NEWS_TIME, Health, R
 from simulations.selftest.deployments.units import UNIT_INTERVAL, Unit, is_critical, unit_of
 from simulations.selftest.deployments.versions import BROKEN, GONE, HALTS, LATE, REAPED, is_ill
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine, Iterator, Mapping
-
-    from simulations.selftest.deployments.history import History, Machine
-    from simulations.selftest.incidents.fleet import Fleet
+lazy from simulations.selftest.deployments.history import History, Machine
+lazy from simulations.selftest.incidents.fleet import Fleet
 
 __all__ = ["Software"]
 

@@ -1,12 +1,11 @@
 """What the steps of a story act on, and the calm in which the story is judged."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from gossip.events import MemberStatus
 from simulations.selftest.deployments.commands import Commands, flag_for
@@ -19,12 +18,8 @@ from simulations.selftest.deployments.software import Software
 from simulations.selftest.deployments.verdict import Verdict
 from simulations.selftest.incidents.fleet import EXPECT_BACK
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.selftest.deployments.history import Machine
-    from simulations.selftest.incidents.fleet import Fleet
+lazy from simulations.selftest.deployments.history import Machine
+lazy from simulations.selftest.incidents.fleet import Fleet
 
 __all__ = ["EXCHANGE_INTERVAL", "Stage"]
 

@@ -1,7 +1,5 @@
 """A story is a fleet and a list of steps. This module plays one."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from base64 import b64encode
@@ -9,7 +7,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, fields
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
+lazy from collections.abc import Iterator, Sequence
 
 from simulations.selftest.deployments.history import NEWS_TIME, Check, Machine
 from simulations.selftest.deployments.stage import EXCHANGE_INTERVAL, Stage
@@ -18,9 +17,6 @@ from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import DAY, REAPED_AFTER, Record
 from simulations.selftest.incidents.rules import judge
 from simulations.virtual import VirtualLoop
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 __all__ = ["Step", "Story", "new_fleet", "play"]
 

@@ -4,21 +4,15 @@ A fault at a random time hardly ever hits a turn, so these wait for the turn of 
 To add one, write a method of `Trouble`, and list it in `TROUBLES`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from random import Random
 
 from simulations.selftest.deployments import machines, people
 from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME
 from simulations.selftest.deployments.versions import BROKEN, LATE, SUFFIXES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from random import Random
-
-    from simulations.selftest.deployments.story import Step
+lazy from simulations.selftest.deployments.story import Step
 
 __all__ = ["HEALTHY", "TROUBLES", "Trouble"]
 

@@ -3,8 +3,6 @@
 The handler's restart begins a new count, so a unit depends only on the version and its age.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from simulations.selftest.deployments.versions import LOOPS, suffix_of

@@ -3,12 +3,9 @@
 After a pause or a replacement, some agent knows of a member that it does not list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
 from simulations.selftest.deployments import counting
@@ -16,10 +13,8 @@ from simulations.selftest.deployments.commands import flag_for
 from simulations.selftest.deployments.history import ANCHOR, NEWS_TIME, Flags, Machine, Silence
 from simulations.selftest.deployments.machines import AtAgent
 from simulations.selftest.deployments.story import Step
-
-if TYPE_CHECKING:
-    from simulations.selftest.deployments.history import Command
-    from simulations.selftest.deployments.stage import Stage
+lazy from simulations.selftest.deployments.history import Command
+lazy from simulations.selftest.deployments.stage import Stage
 
 __all__ = ["Expect", "Pause", "ReplaceAll", "SetTags", "Wake"]
 

@@ -4,17 +4,11 @@ A member is wrong, right, or in doubt. Doubt is for what no agent can know, such
 damaged disk has lost. Either answer is allowed then.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.selftest.deployments.history import Health
 from simulations.selftest.incidents.record import Status
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.selftest.deployments.history import Deployment, History, Machine, Run
+lazy from simulations.selftest.deployments.history import Deployment, History, Machine, Run
 
 __all__ = ["Verdict", "is_noticeable", "may_be_lost"]
 

@@ -1,7 +1,5 @@
 """How a version behaves. The suffix of its name says so, as in ``v3-late``. Pure."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import NamedTuple
 

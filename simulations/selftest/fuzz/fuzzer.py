@@ -5,8 +5,6 @@ The fuzzer mutates valid inputs and feeds them to a target. It reports any excep
 target in a new process, because an earlier memory peak would hide growth.
 """
 
-from __future__ import annotations
-
 import gc
 import resource
 import sys
@@ -15,13 +13,11 @@ from math import inf
 from pathlib import Path
 from random import Random
 from time import perf_counter, process_time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Sequence
 
 from gossip.errors import GossipError
 from gossip.system.paths import exists
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 __all__ = ["Report", "Target", "damaged", "fuzz"]
 

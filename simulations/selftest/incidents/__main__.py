@@ -5,14 +5,12 @@ false or missing end, leak or exception, or if clearly more than 1 in 100 faults
 message or a wrong detail.
 """
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections import Counter, defaultdict
 from dataclasses import replace
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.selftest.incidents.application_rules import SITUATIONS, situations
 from simulations.selftest.incidents.faults import run
@@ -22,9 +20,6 @@ from simulations.selftest.incidents.promise import COUNTED, budget, tally
 from simulations.selftest.incidents.record import Record
 from simulations.selftest.incidents.rules import is_lasting, judge, time_to_chat
 from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 MAX_SEEDS_SHOWN = 8
 FAULTS = 3

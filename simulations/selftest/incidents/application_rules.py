@@ -3,21 +3,15 @@
 tests/RULES.md lists the rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from simulations.selftest.incidents.plan import CHECKS, CUTS, Care, Ending, Pattern, Twist
 from simulations.selftest.incidents.record import OUTPUT, Span, repeated_ends, unended
 from simulations.selftest.incidents.truth import Truth, overlap
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.selftest.incidents.plan import Plan
-    from simulations.selftest.incidents.record import Case, Episode, Message
+lazy from simulations.selftest.incidents.plan import Plan
+lazy from simulations.selftest.incidents.record import Case, Episode, Message
 
 __all__ = ["SITUATIONS", "judge", "situations"]
 

@@ -3,21 +3,15 @@
 Each has a periodic check. It follows its plan whatever becomes of its agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from simulations.selftest.incidents.plan import CHECK_INTERVAL, Care, Pattern
 from simulations.selftest.incidents.record import OUTPUT, Case, Course, Span, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from simulations.selftest.incidents.fleet import Fleet
-    from simulations.selftest.incidents.plan import Failure, Fault
+lazy from simulations.selftest.incidents.fleet import Fleet
+lazy from simulations.selftest.incidents.plan import Failure, Fault
 
 __all__ = ["Applications"]
 

@@ -4,22 +4,16 @@ Time *hops*: all timers of the next hours fire at once, and the agents then run 
 deadline comes up to a hop late. This affects all agents on the loop, with all their pools.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
 from math import inf
-from typing import TYPE_CHECKING
 from unittest.mock import patch
+lazy from collections.abc import Iterator
 
 from gossip.swim.detection.stall_clock import LocalClock
 from simulations.selftest.incidents.record import DAY
 from simulations.world.hooks import named, replaced
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.virtual import VirtualLoop
+lazy from simulations.virtual import VirtualLoop
 
 __all__ = ["pass_days"]
 

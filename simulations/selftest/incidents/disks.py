@@ -1,21 +1,17 @@
 """The data directories of a fleet, and their faults. The files are real."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
 import shutil
 from contextlib import contextmanager
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from simulations.virtual import VirtualLoop
+lazy from simulations.virtual import VirtualLoop
 
 __all__ = ["Disks"]
 

@@ -1,11 +1,6 @@
 """A limit that docs/reference/incidents.md states: wrong clocks in a hold. Pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from simulations.selftest.incidents.record import Episode, Message
+lazy from simulations.selftest.incidents.record import Episode, Message
 
 __all__ = ["hold_shortened_by"]
 

@@ -1,8 +1,7 @@
 """The sorts of story that ``-mix`` and the nightly search draw. Pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 from simulations.selftest.incidents.plan import (
     Kind,
@@ -13,11 +12,7 @@ from simulations.selftest.incidents.plan import (
     with_recurrence,
     with_slow_boots,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from simulations.selftest.incidents.plan import Plan
+lazy from simulations.selftest.incidents.plan import Plan
 
 __all__ = ["EXTRAS", "MIX", "Recipe"]
 

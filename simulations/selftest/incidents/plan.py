@@ -1,14 +1,9 @@
 """The pool and the faults that follow from a seed. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from random import Random
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = [
     "CHECKS",

@@ -4,17 +4,12 @@ No sender can post exactly once, and each agent groups and dates an outage by it
 random search only counts repeats and wrong details. Written plans keep every rule.
 """
 
-from __future__ import annotations
-
 from math import comb, exp, log
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
 from simulations.selftest.incidents.rules import judge_episode
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from simulations.selftest.incidents.record import Record
+lazy from simulations.selftest.incidents.record import Record
 
 __all__ = ["COUNTED", "Tally", "budget", "tally"]
 

@@ -1,19 +1,13 @@
 """What the applications of an episode did, and when an agent could see and tell it. Pure."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from simulations.selftest.incidents.limits import hold_shortened_by
 from simulations.selftest.incidents.plan import CHECK_INTERVAL, CUTS, Ending, Kind
 from simulations.selftest.incidents.record import Span, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from simulations.selftest.incidents.plan import Plan
-    from simulations.selftest.incidents.record import Case, Episode, Message
+lazy from simulations.selftest.incidents.plan import Plan
+lazy from simulations.selftest.incidents.record import Case, Episode, Message
 
 __all__ = ["Truth", "overlap"]
 

@@ -1,7 +1,5 @@
 """Plans that expose the planted bugs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

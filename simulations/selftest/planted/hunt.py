@@ -1,17 +1,11 @@
 """Run experiments with a planted bug until its checker reports a violation."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from simulations.campaign.campaign import run_plan
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan
 
 __all__ = ["MAX_SEEDS", "Planted", "hunt", "planted"]
 

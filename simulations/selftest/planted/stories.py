@@ -1,9 +1,8 @@
 """Planted bugs of the whole library, each with a short story that exposes it."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from contextlib import ExitStack
 
 from gossip.events import MemberStatus
 from gossip.serf.event_log.past import Past
@@ -15,12 +14,7 @@ from simulations.selftest.planted.experiments import CALM
 from simulations.selftest.planted.hunt import Planted
 from simulations.selftest.planted.mistakes import nothing, replacing
 from simulations.world.hooks import named
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import ExitStack
-
-    from gossip.wire.state import StateSync
+lazy from gossip.wire.state import StateSync
 
 __all__ = ["STORY_BUGS"]
 

@@ -8,8 +8,6 @@ ties those names to the packages installed with it. It has two uses::
     python -P THIS_FILE MODULE ARGUMENTS   like ``python -m``, for our child processes
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader

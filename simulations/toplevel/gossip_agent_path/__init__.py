@@ -12,10 +12,7 @@ PYTEST_DONT_REWRITE: without this word, pytest warns that the module was importe
 """
 
 import sys
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from importlib.machinery import ModuleSpec
+lazy from importlib.machinery import ModuleSpec
 
 __all__: list[str] = []
 

@@ -10,8 +10,6 @@ classes. Otherwise it imports ours under an alias such as ``gossip_agent_simulat
 `GossipCluster`, the type of the fixture, is imported on first use.
 """
 
-from __future__ import annotations
-
 import builtins
 import sys
 from functools import cache

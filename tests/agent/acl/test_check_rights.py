@@ -1,7 +1,5 @@
 """A check has no more rights at its agent than the client that registered it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

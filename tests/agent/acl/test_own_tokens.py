@@ -1,7 +1,5 @@
 """``http_tokens``. Requests of other machines enter at the dispatcher; the how-to uses a network."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

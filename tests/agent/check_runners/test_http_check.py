@@ -1,13 +1,12 @@
 """Checks that send HTTP requests."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import AsyncMock
+lazy from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
@@ -22,10 +21,7 @@ from agent.net.http_client import MAX_HEAD
 from agent.net.names import Names
 from agent.net.unreachable import why_unreachable
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    Converse = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+type Converse = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 LONG = 30.0
 

@@ -1,7 +1,5 @@
 """Periodic probes, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

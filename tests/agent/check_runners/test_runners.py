@@ -1,10 +1,9 @@
 """How many checks run at the same time."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from agent.check_runners import probes
 from agent.check_runners import runners as module
@@ -14,9 +13,6 @@ from agent.decode import Body
 from agent.model.definitions import check_definition
 from agent.model.entries import Status
 from tests.support.virtual_time import in_virtual_time
-
-if TYPE_CHECKING:
-    import pytest
 
 
 def taken(found: list[int], number: int, _result: Result) -> None:

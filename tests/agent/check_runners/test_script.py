@@ -1,12 +1,10 @@
 """Checks that run programs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,10 +14,6 @@ from agent.model.entries import Status
 from agent.process.programs import Leftovers
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 LONG = 60.0
 

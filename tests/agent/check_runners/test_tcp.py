@@ -1,11 +1,9 @@
 """Checks that connect."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,9 +14,6 @@ from agent.net.dial import ClientTls, Dialer
 from agent.net.names import Names
 from tests.support.prerequisites import require_ipv6
 from tests.support.tls import Certificates
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @pytest.mark.parametrize(

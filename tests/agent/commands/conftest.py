@@ -1,9 +1,8 @@
 """Fixtures of the command line's tests: an agent to talk to, and a way to run the command."""
 
-from __future__ import annotations
-
 import io
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 import pytest
 import pytest_asyncio
@@ -13,9 +12,6 @@ from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.agent.commands.fake_agent import FakeAgent
 from tests.support.clients import ours, settings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 
 class Result(NamedTuple):

@@ -1,7 +1,5 @@
 """A small agent for the command line to talk to: the documented API over standard library sockets."""
 
-from __future__ import annotations
-
 import base64
 import json
 import threading

@@ -1,21 +1,17 @@
 """``gossip agent``: how it hands its configuration to the agent, and how it reports mistakes."""
 
-from __future__ import annotations
-
 import json
 import sys
 import types
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.schema import AgentConfig, AgentConfigError
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 
 class Runner(types.ModuleType):

@@ -1,16 +1,12 @@
 """The commands that read the catalog: ``gossip catalog``, ``gossip health`` and ``gossip services list``."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from tests.agent.commands.fake_agent import Answer
-
-if TYPE_CHECKING:
-    from tests.agent.commands.fake_agent import FakeAgent
+lazy from tests.agent.commands.fake_agent import FakeAgent
 
 NODE = {
     "ID": "57405957-bfeb-a343-b702-21bcd81bed00",

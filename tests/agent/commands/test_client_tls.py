@@ -1,11 +1,10 @@
 """Agents that speak TLS: which certificates the commands trust, and which they show."""
 
-from __future__ import annotations
-
 import datetime as dt
 import ipaddress
 import ssl
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 from cryptography import x509
@@ -21,9 +20,6 @@ from cryptography.x509.oid import NameOID
 
 from agent.commands.support.client import TlsSettings
 from tests.agent.commands.fake_agent import FakeAgent, member
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SERVER_NAME = "server.dc1.consul"
 

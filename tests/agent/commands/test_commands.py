@@ -1,14 +1,13 @@
 """The other commands, and what all commands share: addresses, tokens, errors, help."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -17,9 +16,6 @@ from agent.commands import COMMANDS
 from agent.commands.members import HIDDEN
 from agent.commands.support.client import ApiError, Client
 from tests.agent.commands.fake_agent import Answer, FakeAgent, member
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 REFUSED = (
     "1 error occurred:\n\t* Failed to join 127.0.0.1: dial tcp 127.0.0.1:9: connection refused\n\n"

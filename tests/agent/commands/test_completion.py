@@ -1,21 +1,17 @@
 """``gossip completion``: run in bash, and checked for the same words in other shells."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
 import subprocess
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from agent.commands import COMMANDS
 from agent.commands.support.base import command_of
 from tests.support.prerequisites import require_program
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SHELLS = ("bash", "zsh", "fish")
 TAB = (

@@ -1,11 +1,10 @@
 """``gossip decode``."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,9 +15,6 @@ from gossip.wire.retained import RETAINED_QUERY, Comparison, EventSelector, Reta
 from gossip.wire.serf import StateSync
 from tests import ROOT
 from tests.support.wire import stream_codec
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 VECTORS = json.loads((ROOT / "tests" / "data" / "vectors.json").read_text())
 WIRE = [v for v in VECTORS if v["transport"] in {"udp", "tcp"}]

@@ -1,7 +1,5 @@
 """The layout of a command's help, and ``gossip help connection``."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,18 +1,14 @@
 """``gossip members``."""
 
-from __future__ import annotations
-
 import json
 import re
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 
 from tests.agent.commands.fake_agent import Answer, FakeAgent, member
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 PATH = "/v1/agent/members"
 

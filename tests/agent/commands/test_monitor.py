@@ -1,7 +1,5 @@
 """``gossip monitor``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

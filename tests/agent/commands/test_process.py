@@ -1,22 +1,17 @@
 """The command as a process: what it imports, its exit codes, signals and pipes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
 from tests import ROOT
 from tests.agent.commands.fake_agent import FakeAgent, event, member
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 HEAVY = {"aiohttp", "asyncio", "asyncio_dgram", "cryptography", "msgpack", "gossip", "dataclasses"}
 

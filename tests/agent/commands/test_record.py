@@ -1,7 +1,5 @@
 """``gossip record save`` on a real agent, and ``python -m simulations replay`` on its file."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,19 +1,15 @@
 """gossip rtt"""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from tests.agent.commands.fake_agent import Answer
 from tests.agent.commands.test_process import ROOT, environment
-
-if TYPE_CHECKING:
-    from tests.agent.commands.fake_agent import FakeAgent
+lazy from tests.agent.commands.fake_agent import FakeAgent
 
 NODES, DATACENTERS = "/v1/coordinate/nodes", "/v1/coordinate/datacenters"
 

@@ -1,18 +1,13 @@
 """gossip services and gossip maint"""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from tests.agent.commands.fake_agent import Answer
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.agent.commands.fake_agent import FakeAgent
+lazy from tests.agent.commands.fake_agent import FakeAgent
 
 REGISTER = "/v1/agent/service/register"
 DEREGISTER = "/v1/agent/service/deregister/"

@@ -1,7 +1,5 @@
 """``gossip tls``: files as `consul tls` makes them, which OpenSSL accepts."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import stat

@@ -1,14 +1,14 @@
 """``gossip watch``: what it asks, what it prints, and how it runs its handler."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
 import signal
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -17,12 +17,8 @@ from tests.agent.commands.test_process import ROOT, environment
 from tests.support.agents import eventually
 from tests.support.processes import is_alive
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    Run = Callable[..., tuple[int, str, str]]
-    Follower = Callable[..., subprocess.Popen[str]]
+type Run = Callable[..., tuple[int, str, str]]
+type Follower = Callable[..., subprocess.Popen[str]]
 
 EVENTS = "/v1/event/list"
 NODES = "/v1/catalog/nodes"

@@ -1,7 +1,5 @@
 """The agent's configuration: flags, validation, and the derived pool settings."""
 
-from __future__ import annotations
-
 import base64
 import re
 import socket

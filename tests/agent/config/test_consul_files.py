@@ -1,9 +1,8 @@
 """Consul's configuration: file formats, spellings, and unimplemented keys."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -11,9 +10,6 @@ from agent.config.consul_keys import CONSUL_FLAGS
 from agent.config.layers import ALL_KEYS
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 DATA = ("-data-dir=/nonexistent", "-node=n1", "-bind=127.0.0.1")
 KEY = "MDEyMzQ1Njc4OWFiY2RlZg=="

@@ -1,7 +1,5 @@
 """A setting's key, kind, flag and help follow from its field."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """The errors for repeated blocks, and for files with very many mistakes."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config.parse import parse

@@ -1,17 +1,13 @@
 """Settings from JSON files and directories."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 KEY = "MDEyMzQ1Njc4OWFiY2RlZg=="
 

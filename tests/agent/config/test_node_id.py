@@ -1,18 +1,13 @@
 """The UUID of the node and its file."""
 
-from __future__ import annotations
-
 import uuid
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.node_id import ensure_node_id
 from agent.config.parse import parse
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 ID = "3d9a3f0a-5b6c-4f7e-9b3e-0123456789ab"
 

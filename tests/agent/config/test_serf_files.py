@@ -1,18 +1,14 @@
 """Configuration files of Serf's agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
+lazy from agent.config.schema import AgentConfig
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 ID = "3d9a3f0a-5b6c-4f7e-9b3e-0123456789ab"

@@ -1,18 +1,14 @@
 """Settings of TLS and tokens, under all the keys that Consul has had for them."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.blocks import TlsSettings
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 FILES = {"ca_file": "ca", "cert_file": "cert", "key_file": "key"}
 ON = dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True)

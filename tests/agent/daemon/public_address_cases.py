@@ -1,15 +1,10 @@
 """Agents that advertise a public address. `test_run.py` runs these in a network namespace."""
 
-from __future__ import annotations
-
 import signal
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.support.agent_process import client, started
 from tests.support.agents import running
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 async def test_a_public_bind_without_a_key_stays_visible() -> None:

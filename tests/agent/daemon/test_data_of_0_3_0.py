@@ -4,8 +4,6 @@ An agent of commit a24b55a wrote it, with the configuration beside it, and was k
 run for all `EVENTS`. Its event handler was running for ``interrupted``.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """The agent notifies a service manager."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Reload: applied settings, settings that need a restart, and errors."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json
@@ -10,7 +8,9 @@ import signal
 import threading
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import pytest
 
@@ -21,10 +21,6 @@ from gossip.events import MemberStatus
 from tests.support import internals
 from tests.support.agent_process import client, started
 from tests.support.agents import WAN, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 HOURS = 3600.0
 NOWHERE = "127.0.0.1:1"

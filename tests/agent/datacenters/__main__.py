@@ -4,12 +4,10 @@ People fire events and rotate keys in virtual time, while servers and links fail
 1 if an answer or an alarm differs from what happened.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.selftest.search import (
     Outcome,
@@ -21,9 +19,6 @@ from simulations.selftest.search import (
 )
 from tests.agent.datacenters.stage import play
 from tests.agent.datacenters.story import FEATURES, Step, Story, draw
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 class _Datacenters(Search[Story, Step, Counter[str]]):

@@ -3,17 +3,13 @@
 It must not know the agent, so that it shares no mistake with it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Collection, Mapping, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
-    from simulations.selftest.incidents.record import Message, Record
+lazy from simulations.selftest.incidents.record import Message, Record
 
 __all__ = ["Attempt", "Event", "Judge"]
 

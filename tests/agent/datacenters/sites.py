@@ -3,8 +3,6 @@
 The loop runs only within `Sites.run`, so that a command can block as it does in its own process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -13,9 +11,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from http.client import HTTPMessage
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, override
+from typing import Any, override
 from unittest.mock import patch
 from urllib.parse import urlencode
+lazy from collections.abc import Callable, Coroutine, Iterator, Mapping
 
 from agent.commands.rotation import rotate
 from agent.commands.support.base import CommandError
@@ -24,12 +23,8 @@ from agent.config.blocks import WAN_TUNING, GossipTuning, Ports
 from simulations.selftest.deployments.story import new_fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import DAY, Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterator, Mapping
-
-    from simulations.selftest.incidents.fleet import Fleet
-    from tests.agent.datacenters.story import Story
+lazy from simulations.selftest.incidents.fleet import Fleet
+lazy from tests.agent.datacenters.story import Story
 
 __all__ = ["Sites", "new_sites"]
 

@@ -3,23 +3,18 @@
 A step that is impossible does nothing, so that any part of a story is a story.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import uuid
 from collections import Counter
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 from tests.agent.datacenters.rules import JOIN_TIME, Attempt, Event, Judge
 from tests.agent.datacenters.sites import new_sites
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.agent.datacenters.sites import Sites
-    from tests.agent.datacenters.story import Story
+lazy from tests.agent.datacenters.sites import Sites
+lazy from tests.agent.datacenters.story import Story
 
 __all__ = ["Stage", "new_stage", "play"]
 

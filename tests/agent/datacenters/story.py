@@ -1,13 +1,9 @@
 """A story of two or three sites, and how a seed draws one."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+from typing import Any
+lazy from collections.abc import Collection, Sequence
 
 __all__ = ["FEATURES", "Step", "Story", "draw"]
 

@@ -1,7 +1,5 @@
 """Any input decodes to a value or raises WireError."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import struct

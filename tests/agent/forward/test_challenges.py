@@ -1,7 +1,5 @@
 """A sealed request is accepted once, and only for a limited time."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Envelopes need a key, detect tampering, and bind answers to their requests."""
 
-from __future__ import annotations
-
 import hmac
 
 import pytest

@@ -1,13 +1,11 @@
 """Forwarding from a client to a server, and on to another datacenter."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 from unittest.mock import patch
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -32,11 +30,7 @@ from tests.support.forwarding import (
     stats,
     two_datacenters,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from agent.events.firing import FireOptions
+lazy from agent.events.firing import FireOptions
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 

@@ -1,7 +1,5 @@
 """Requests and answers as bytes."""
 
-from __future__ import annotations
-
 import json
 import struct
 

@@ -1,9 +1,6 @@
 """Requests that a hung server holds when gossip names another one."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -11,9 +8,7 @@ from agent.forward.messages import Answer
 from agent.http.query import parse_parameters
 from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import join, server
-
-if TYPE_CHECKING:
-    from agent.http.endpoint import Call
+lazy from agent.http.endpoint import Call
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 

@@ -1,14 +1,14 @@
 """Tokens are sent to verified servers only."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging
 import os
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -22,10 +22,6 @@ from gossip.wire.address import join_host_port
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, serve, server
 from tests.support.tls import PROVED, Certificates
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 SECRETS = ["the-default+token", "the-agent+token", "the-service+token", "the-client+token"]
 OWN: dict[str, Any] = {"acl_token": SECRETS[0], "acl_agent_token": SECRETS[1]}

@@ -1,10 +1,8 @@
 """Blocking queries at their limits leave room for all other requests."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -12,9 +10,6 @@ from agent.http.gate import GateLimits
 from gossip.system.waiters import Waiters
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, join_wan, server
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 
 @asynccontextmanager

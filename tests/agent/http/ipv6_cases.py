@@ -1,11 +1,10 @@
 """Agents on IPv6 and on both address families (R-35)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -18,9 +17,6 @@ from simulations.local.ports import Ports as LeasedPorts
 from simulations.peers import SerfRpc
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, join_wan, server
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 V4, V6 = "127.0.0.1", "::1"
 ON_V6: dict[str, Any] = {"bind_addr": V6, "client_addr": V6}

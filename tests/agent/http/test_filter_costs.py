@@ -1,7 +1,5 @@
 """The patterns of a request share one budget, and costly filters stay off the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from urllib.parse import quote

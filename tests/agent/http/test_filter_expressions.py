@@ -1,7 +1,5 @@
 """Filter expressions match as in Consul 1.8.7, and errors give their position."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from urllib.parse import quote
 

@@ -3,9 +3,7 @@
 The corresponding test for Serf's RPC is in tests/agent/rpc.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -16,9 +14,6 @@ from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Methods
 from tests.support.agents import TestAgent, parse_answer, raw_exchange, running
 from tests.support.forwarding import KEY, server, stats
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 

@@ -1,7 +1,5 @@
 """The server port: members are served and other peers are refused."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Connection limits and timeouts."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket
@@ -10,8 +8,9 @@ import time
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import Self
 from unittest.mock import Mock, create_autospec
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -24,9 +23,6 @@ from agent.http.routing import Router
 from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.pages import section
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 SHORT = GateLimits(
     header_timeout=0.3, body_timeout=0.3, idle_timeout=0.6, write_timeout=0.3, silence=0.05

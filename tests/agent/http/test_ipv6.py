@@ -1,7 +1,5 @@
 """Agents on IPv6 and on both address families (R-35). They listen on all interfaces."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.own_network import run_in_own_network

@@ -1,12 +1,10 @@
 """``/v1/agent/monitor``: the log as it is written."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -14,9 +12,6 @@ from agent.http.gate import GateLimits
 from agent.logs.stream import LogEntry
 from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 PATH = "/v1/agent/monitor"
 

@@ -1,22 +1,16 @@
 """An agent keeps working when strangers hold idle connections, even with a low file limit."""
 
-from __future__ import annotations
-
 import json
 import resource
 import socket
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
 from tests.support import internals
 from tests.support.agent_process import started
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.support.agent_process import Process
+lazy from tests.support.agent_process import Process
 
 pytestmark = pytest.mark.slow
 

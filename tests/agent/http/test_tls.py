@@ -1,14 +1,13 @@
 """TLS on the server port: accepted clients, refusals, and the limits of the gate."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging
 import ssl
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -36,11 +35,7 @@ from tests.support.forwarding import (
     stats,
 )
 from tests.support.tls import PROVED, Certificates
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.support.agents import TestAgent
+lazy from tests.support.agents import TestAgent
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 

@@ -1,20 +1,15 @@
 """R-04 on real sockets: a member whose UDP is blocked stays alive and shows as degraded."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
 from gossip import Cluster, Config, MemberFailed
 from simulations.local.ports import Ports
 from tests.support.agents import FAST, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 HOST = "127.0.0.1"
 WATCHED = 3.0  # seconds: fifteen probes

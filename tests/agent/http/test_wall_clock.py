@@ -1,7 +1,5 @@
 """Setting the wall clock affects only the displayed times (R-10)."""
 
-from __future__ import annotations
-
 import io
 import logging
 import time

@@ -1,18 +1,13 @@
 """Leadership claims in tags and files."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from agent.leadership.record import ElectionRecord, load_record, save_record
 from agent.model.tags import LEAD_TAG, LONGEST_TAG, MAX_SINCE, MAX_TERM, Claim
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @pytest.mark.parametrize("claim", [Claim(0, 1), Claim(MAX_SINCE, MAX_TERM)])

@@ -1,7 +1,5 @@
 """Each candidate's view of the election."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Any
 

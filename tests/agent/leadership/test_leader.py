@@ -1,13 +1,12 @@
 """Forwarding of catalog requests to the leader, and reconciliation with the pool."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -18,9 +17,6 @@ from gossip.events import MemberStatus
 from tests.support import internals
 from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, know, server, servers_at, stats
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 

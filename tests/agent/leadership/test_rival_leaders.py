@@ -1,14 +1,13 @@
 """When two bootstrap servers meet, one leads, and no client gets a partial response."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json
 import logging
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from contextlib import AbstractAsyncContextManager
 
 import pytest
 
@@ -17,11 +16,7 @@ from agent.leadership.record import load_record
 from gossip.events import MemberStatus
 from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import SERVER, join
-
-if TYPE_CHECKING:
-    from contextlib import AbstractAsyncContextManager
-
-    from agent.model.tags import Claim
+lazy from agent.model.tags import Claim
 
 pytestmark = pytest.mark.virtual_time
 

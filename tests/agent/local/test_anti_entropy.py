@@ -1,12 +1,11 @@
 """Anti-entropy between real agents: a leader, another server and clients."""
 
-from __future__ import annotations
-
 import json
 import logging
 import uuid
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -17,9 +16,6 @@ from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
 from tests.support.agents import HASTY, TestAgent, agent_config, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 TTL = {"TTL": "1h"}
 

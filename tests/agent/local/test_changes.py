@@ -1,15 +1,11 @@
 """The queue of changes that have not reached the catalog."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from agent.local import changes as module
 from agent.local.changes import Kind, LocalChanges
-
-if TYPE_CHECKING:
-    import pytest
 
 
 def test_a_change_stays_until_it_is_settled() -> None:

@@ -1,7 +1,5 @@
 """Check status and thresholds, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,14 +1,12 @@
 """Registrations on the disk."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json
 import os
 import stat
 import threading
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -18,9 +16,6 @@ from agent.local.files import Folder, LocalFiles, SavedStatus, check_data, servi
 from agent.model.definitions import check_definition, service_definition
 from agent.model.entries import Status
 from gossip.errors import GossipError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SERVICE = service_definition(Body({"Name": "web", "Tags": ["a"], "Token": "s3cret"}))
 CHECK = check_definition(Body({"Name": "mem", "TTL": "10s"}))

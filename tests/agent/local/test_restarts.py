@@ -1,22 +1,17 @@
 """Services and checks across reloads and kills of a real agent process."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from tests.support.agent_process import client, started
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.support.agent_process import Process
+lazy from tests.support.agent_process import Process
 
 pytestmark = pytest.mark.slow
 

@@ -1,10 +1,10 @@
 """Local state in virtual time: registration, restarts, reloads and maintenance."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -20,13 +20,8 @@ from gossip.errors import ConfigError, GossipError, LimitError
 from tests.support import internals
 from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from agent.config.schema import AgentConfig
-    from agent.model.definitions import CheckDefinition, ServiceDefinition
+lazy from agent.config.schema import AgentConfig
+lazy from agent.model.definitions import CheckDefinition, ServiceDefinition
 
 TTL = {"TTL": "10s"}
 

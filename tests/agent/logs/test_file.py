@@ -1,12 +1,11 @@
 """Log files and their rotation."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -15,11 +14,7 @@ from agent.logs.lines import LogHandler
 from gossip.errors import ConfigError
 from tests.support import internals
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    MakeLogFile = Callable[..., LogFile]
+type MakeLogFile = Callable[..., LogFile]
 
 
 @pytest.fixture

@@ -1,12 +1,10 @@
 """The agent's log."""
 
-from __future__ import annotations
-
 import io
 import logging
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -16,9 +14,6 @@ from gossip.driver.notices import NoticeLog
 from gossip.handlers import cursors, event_reader
 from gossip.swim.outbox import Routine
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @pytest.fixture

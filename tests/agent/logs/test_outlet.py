@@ -1,7 +1,5 @@
 """The queue and the thread in front of a log destination."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

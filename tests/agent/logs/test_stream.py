@@ -1,14 +1,12 @@
 """The live log stream."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json
 import logging
 import re
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -16,9 +14,6 @@ from agent.logs.lines import LogHandler, set_up
 from agent.logs.stream import KEPT, TRACE, LogEntry, LogStream, lost
 from gossip.events import Gap
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 WHEN = 1_795_557_600.25  # 2026-11-24T22:00:00.25Z
 

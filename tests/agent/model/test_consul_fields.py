@@ -1,10 +1,8 @@
 """Fields that Consul has and this agent lacks are accepted, with a warning if they are set."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -12,12 +10,8 @@ from agent.config.layers import Layers
 from agent.logs.lines import RepeatFilter
 from tests.support.agents import running
 from tests.support.consul_bodies import CHECK, MISSPELT, SECRET, SERVICE, TAKEN
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.support.agents import Answer, TestAgent
-    from tests.support.consul_bodies import Case
+lazy from tests.support.agents import Answer, TestAgent
+lazy from tests.support.consul_bodies import Case
 
 _NAMED = re.compile(r"(\w+) is ignored|are ignored: (\S+)")
 

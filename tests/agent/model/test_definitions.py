@@ -1,7 +1,5 @@
 """Parsing of service and check definitions."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Metadata of nodes and services."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.metadata import meta_problem

@@ -1,7 +1,5 @@
 """Round trips of catalog request bodies."""
 
-from __future__ import annotations
-
 import json
 
 from agent.decode import Body

@@ -1,7 +1,5 @@
 """Parsing of watch definitions, with Consul's error messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The next step for a partition."""
 
-from __future__ import annotations
-
 from agent.monitoring.conclusions import repair_step
 
 

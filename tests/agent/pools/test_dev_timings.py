@@ -1,7 +1,5 @@
 """The warning about the timings of ``-dev``."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.agents import running

@@ -1,7 +1,5 @@
 """``/v1/operator/keyring`` over several datacenters, and that keys never travel in the clear."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

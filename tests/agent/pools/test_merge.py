@@ -1,7 +1,5 @@
 """The admission rules of the LAN and WAN pools."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

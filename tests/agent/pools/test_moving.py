@@ -1,7 +1,5 @@
 """Agents that return at another port, and agents behind a port mapping."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import JoinError

@@ -1,11 +1,10 @@
 """Of two agents whose names differ only in case, the second is rejected."""
 
-from __future__ import annotations
-
 import json
 import logging
 import uuid
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 import pytest
 
@@ -16,11 +15,7 @@ from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts
 from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import server
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 
 @pytest.fixture(autouse=True)

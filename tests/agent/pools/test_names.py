@@ -1,7 +1,5 @@
 """Names and IDs of nodes are unique in a pool."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from typing import Any

@@ -1,19 +1,15 @@
 """Seeds: joining through them, and finding the pool again."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.schema import Ports
 from tests.support.agents import HASTY, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 async def isolated(agent: TestAgent) -> str:

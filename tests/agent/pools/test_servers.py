@@ -1,17 +1,13 @@
 """Discovery of each datacenter's servers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
 from agent.pools.servers import Server, Servers, server_of
 from agent.store.store import Store
 from gossip.events import Member, MemberStatus
-
-if TYPE_CHECKING:
-    from gossip.aio import Cluster
+lazy from gossip.aio import Cluster
 
 ALIVE = MemberStatus.ALIVE
 TAGS = {"role": "consul", "dc": "dc1", "port": "8300", "gapi": "1"}

@@ -1,12 +1,11 @@
 """The WAN pool over HTTP: ``?wan=``, datacenters, and what keeps the two pools apart."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -17,9 +16,6 @@ from gossip.joining.retry import Joiner
 from gossip.wire.address import join_host_port
 from tests.support import internals
 from tests.support.agents import HASTY, WAN, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """Open files: the limit that the agent sets, and the shares of its ports."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

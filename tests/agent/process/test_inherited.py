@@ -1,7 +1,5 @@
 """As PID 1, the agent reaps the processes that its checks leave behind."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Loading a module leaves the garbage collector enabled and the CA file visible."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The agent as a process whose output is stalled or closed."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty
@@ -14,15 +12,12 @@ import time
 import urllib.request
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 import pytest
 
 from agent.logs.outlet import MAX_BYTES
 from tests.support.agent_process import ANY_PORTS, STUCK_RESOLVER
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 MAIN = "import sys, agent.cli\nsys.exit(agent.cli.main())\n"
 AFTER_THE_BANNER = """

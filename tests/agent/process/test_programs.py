@@ -1,13 +1,13 @@
 """The input and environment of child programs. The script check tests cover the rest."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
 import subprocess
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import pytest
 import uvloop
@@ -17,10 +17,6 @@ from agent.process.captured import Tail
 from agent.process.programs import Leftovers, run_program
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 LARGE = b"x" * 1_000_000
 

@@ -9,8 +9,6 @@ With ``-power``, which needs root, it is 1 if a power cut costs more than the ma
 With ``-readers`` it is 1 if a reader of events does not get what the log has, and is not told so.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging
@@ -21,7 +19,7 @@ from collections import Counter
 from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from simulations.local.power_disk import check_power_disks, private_mounts
 from simulations.peers.find import PeerMissingError
@@ -38,9 +36,6 @@ from tests.agent.restarts.rollouts import rules
 from tests.agent.restarts.rollouts.record import ON_PROCESSES, Kind
 from tests.agent.restarts.rollouts.rounds import disturb_rollouts
 from tests.agent.restarts.rollouts.stories import story_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def main() -> int:

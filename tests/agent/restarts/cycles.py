@@ -1,14 +1,12 @@
 """Run and check kill-and-restart cycles."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import random
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from gossip import Cluster, Config, UserEvent
 from gossip.serf.snapshot import Snapshot
@@ -18,9 +16,6 @@ from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["Life", "Report", "Seen", "check_life", "run_cycles"]
 

@@ -1,26 +1,21 @@
 """Kill an agent at random moments while events flow, and check the feed of every agent."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
 from collections import Counter
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Collection, Sequence
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import LocalCluster
 from simulations.local.agent import DEFAULT_COMMAND
 from simulations.local.wait import eventually
 from simulations.peers.release import release_command
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-    from pathlib import Path
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = [
     "MEMBERS",

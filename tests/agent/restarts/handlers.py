@@ -1,25 +1,19 @@
 """Disturb an agent and its handlers while events flow, and record a history for the judge."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
 import uuid
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.agent.restarts.feed import MEMBERS, WITHIN, start_pool
 from tests.agent.restarts.history import FAULTS, HANDLERS, Answer, Fault, Fired, judge, met
 from tests.agent.restarts.witness import CONFIG, Handlers, Journal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from simulations.local.agent import LocalAgent
-    from tests.agent.restarts.history import History, Run
+lazy from simulations.local.agent import LocalAgent
+lazy from tests.agent.restarts.history import History, Run
 
 __all__ = ["disturb_handlers"]
 

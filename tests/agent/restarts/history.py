@@ -3,15 +3,11 @@
 All times are ticks of one counter: they give an order, and no duration.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Any
+lazy from collections.abc import Iterator
 
 __all__ = ["FAULTS", "HANDLERS", "Answer", "Fault", "Fired", "History", "Run", "judge", "met"]
 

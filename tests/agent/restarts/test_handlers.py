@@ -1,7 +1,5 @@
 """What was fired, what the handlers of real agents ran, and what the receipts said."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,18 +1,13 @@
 """A real process, killed at random instants and started again with its files."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from gossip import Cluster, Config
 from tests.agent.restarts.cycles import Life, Report, Seen, check_life, run_cycles
 from tests.agent.restarts.feed import check_feed, kill_agent
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 CYCLES = int(os.environ.get("RESTART_CYCLES", "20"))
 """``python -m tests.agent.restarts -cycles 1000`` makes more of them."""

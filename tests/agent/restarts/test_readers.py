@@ -1,7 +1,5 @@
 """Every kind of reader on a real agent, and the judge of what they got."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.agent.restarts.readers.record import Closed, Got, Kind, Loss, Record, Session

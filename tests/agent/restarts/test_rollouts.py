@@ -1,7 +1,5 @@
 """Rollouts on real agents, judged by what their handlers wrote."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from dataclasses import replace
 

@@ -10,8 +10,6 @@ The journal has these lines:
 Each line is one write to the journal, so a kill leaves whole lines only.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -9,8 +9,6 @@ exists, and fails if one of its events has a name that ends in ``-fails-HANDLER`
     end RUN STATUS STDERR
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client
@@ -19,13 +17,10 @@ import json
 import shlex
 from collections import Counter
 from itertools import count
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from simulations.local.agent import HOST
 from tests.agent.restarts.history import Fault, History, Run
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["CONFIG", "Handlers", "Journal"]
 

@@ -1,8 +1,6 @@
 """The commands of Serf's RPC that have one answer."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -13,9 +11,7 @@ from simulations.peers import RpcError
 from tests.support.agents import HASTY, eventually
 from tests.support.invented import Invented
 from tests.support.wire import vectors
-
-if TYPE_CHECKING:
-    from tests.agent.rpc.conftest import RpcAgent, StartAgent
+lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}
 

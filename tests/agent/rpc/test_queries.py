@@ -1,9 +1,7 @@
 """Queries and key operations over Serf RPC."""
 
-from __future__ import annotations
-
 import base64
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -16,9 +14,7 @@ from simulations.peers import RpcError
 from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.wire import vectors
-
-if TYPE_CHECKING:
-    from tests.agent.rpc.conftest import RpcAgent, StartAgent
+lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}

@@ -1,10 +1,9 @@
 """Serf RPC sessions: handshake, authentication and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -18,11 +17,7 @@ from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.resets import reset
 from tests.support.wire import vectors
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.agent.rpc.conftest import RpcAgent, StartAgent
+lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 KEY = "a-key-of-some-length"

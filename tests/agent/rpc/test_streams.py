@@ -1,11 +1,10 @@
 """Streams of Serf's RPC: events, the log, and clients that are too slow for them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 
@@ -18,11 +17,7 @@ from simulations.peers import RpcError
 from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.wire import vectors
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tests.agent.rpc.conftest import Raw, RpcAgent, StartAgent
+lazy from tests.agent.rpc.conftest import Raw, RpcAgent, StartAgent
 
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}

@@ -1,20 +1,15 @@
 """Secret flags read from stdin or files."""
 
-from __future__ import annotations
-
 import io
 import json
 import os
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from agent.config.parse import SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.secrets.in_flags import SecretFlags
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 KEY = "MDEyMzQ1Njc4OWFiY2RlZg=="
 OTHER = "ZmVkY2JhOTg3NjU0MzIxMA=="

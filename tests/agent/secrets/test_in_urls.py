@@ -1,7 +1,5 @@
 """Masking secrets in URLs."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.process.captured import MAX_OUTPUT, Tail

@@ -1,11 +1,10 @@
 """After any writes the mirror matches the tables, and indexes change with the answers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from operator import methodcaller
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 from hypothesis import given, settings
@@ -31,11 +30,7 @@ from agent.store.rows import load
 from agent.store.sqlite import Database
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from agent.model.entries import CatalogWrite
+lazy from agent.model.entries import CatalogWrite
 
 pytestmark = pytest.mark.slow
 

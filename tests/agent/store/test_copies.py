@@ -1,7 +1,5 @@
 """The catalog's copy: made during writes, verified, and never replaced by a damaged one."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -11,7 +9,9 @@ import sys
 import threading
 from contextlib import closing
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -22,10 +22,6 @@ from agent.store.store import Store
 from simulations.local.wait import eventually
 from tests.support import internals
 from tests.support.etcd import opened
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 SECRET = "token-91ab" * 8
 

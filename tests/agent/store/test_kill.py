@@ -1,22 +1,16 @@
 """A kill during writes loses no acknowledged write and reuses no index."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import subprocess
 import sys
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from agent.store.store import Store
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.model.entries import NodeEntry
+lazy from agent.model.entries import NodeEntry
 
 KILLS = 8
 WRITERS = 5

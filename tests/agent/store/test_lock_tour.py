@@ -1,7 +1,5 @@
 """Locks among real processes: the holder is killed or paused, or the server is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -9,7 +7,9 @@ import itertools
 import json
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -18,10 +18,6 @@ from simulations.local.agent import FAILED
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.clients import SETTINGS, settings
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 LOCK_DELAY = 1
 WORKER = f"""

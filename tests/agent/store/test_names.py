@@ -1,11 +1,11 @@
 """Ownership of node names: IDs identify nodes, and names are unique in any letter case."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -20,10 +20,6 @@ from agent.model.entries import (
     Status,
 )
 from agent.store.store import Store
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 A, B, C = (f"aaaaaaaa-0000-0000-0000-00000000000{letter}" for letter in "abc")
 DB = ServiceEntry(node="", id="db", service="db")

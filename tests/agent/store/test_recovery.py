@@ -1,7 +1,5 @@
 """A damaged, missing or exposed catalog is refused, and the error shows the repair command."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random
@@ -9,7 +7,9 @@ import re
 import sqlite3
 import subprocess
 from contextlib import asynccontextmanager, closing
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -24,10 +24,6 @@ from agent.store.sqlite import Database
 from agent.store.store import Store
 from gossip.errors import ConfigError
 from tests.support.files import give_away
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 NODES = 12
 FLIPS = 150

@@ -1,18 +1,13 @@
 """An operator restores a server's damaged catalog by following the error message."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from tests.support.agent_process import Process, started
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def nodes(agent: Process) -> set[str]:

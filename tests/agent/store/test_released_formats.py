@@ -1,12 +1,11 @@
 """Catalogs in released formats open without loss. `tests/data` has a sample of each."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import sqlite3
 from contextlib import closing
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -23,9 +22,6 @@ from agent.store.store import Store
 from agent.store.writes import ConflictError, KeyOperation
 from tests import ROOT
 from tests.support.etcd import contents, etcd_cluster, opened
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SAMPLES = ROOT / "tests" / "data"
 TABLES = ("last", "nodes", "services", "checks")

@@ -1,14 +1,14 @@
 """The store as a whole: effects of writes, blocking queries and persistence."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3
 import threading
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -27,10 +27,6 @@ from agent.store import store as store_module
 from agent.store.store import Store
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 NODE = NodeEntry(node="web-1", address="10.0.0.1", meta={"rack": "3"})
 WEB = ServiceEntry(

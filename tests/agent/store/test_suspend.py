@@ -1,10 +1,8 @@
 """A store whose server no longer leads refuses all requests, including pending ones."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -12,10 +10,6 @@ from agent.model.entries import NodeEntry, Registration, ServiceEntry, Suspended
 from agent.store.store import Store
 from agent.store.watch import NODES
 from tests.support.agents import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
 
 WEB = ServiceEntry(node="a", id="web", service="web")
 

@@ -1,15 +1,11 @@
 """Topics, their indexes, and the waiters that a change wakes."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from agent.store import watch as watch_module
 from agent.store.watch import Topic, Watch
-
-if TYPE_CHECKING:
-    import pytest
 
 A, B, C = Topic("service", "a"), Topic("service", "b"), Topic("service", "c")
 

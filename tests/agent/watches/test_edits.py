@@ -1,7 +1,5 @@
 """An edited watch or handler keeps its place, and a stop or reload lets its run end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

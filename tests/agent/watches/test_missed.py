@@ -1,7 +1,5 @@
 """Events that an agent missed reach its handlers, and those that a handler misses are counted."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -11,7 +9,8 @@ import sys
 import threading
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -24,12 +23,7 @@ from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.event_logs import miss, receive_plain
 from tests.support.handlers import handling
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from tests.support.agents import TestAgent
+lazy from tests.support.agents import TestAgent
 
 
 def counts(log: str) -> list[int]:

@@ -1,7 +1,5 @@
 """Change detection and request pacing of watches."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from typing import Any

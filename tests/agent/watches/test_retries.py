@@ -1,7 +1,5 @@
 """A handler that never got its input is tried again, and one that holds up events is named."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What a run of a handler's program reports, and when it counts as not started."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """The syntax and input of Serf event handlers."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.event_filters import Filter

@@ -1,14 +1,14 @@
 """The agent's watches: endpoints, handlers, reload and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 import os
 import signal
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -21,12 +21,7 @@ from tests.support.agent_process import client, started
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, stats
 from tests.support.processes import is_alive, pid_in
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from agent.model.watches import Plan
+lazy from agent.model.watches import Plan
 
 NO_GRACE = "import gossip.handlers.runner as r\nr.GRACE = 0\n"
 

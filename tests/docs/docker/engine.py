@@ -1,7 +1,5 @@
 """Runs shell commands against the Docker engine that `engine.sh` started, and against no other."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

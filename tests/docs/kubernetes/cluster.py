@@ -1,7 +1,5 @@
 """Works in the Kubernetes that `cluster.sh` started, and in no other."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Debian containers that boot systemd under systemd-nspawn."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex
@@ -13,12 +11,9 @@ import time
 import uuid
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Iterator
 
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
 
 CHECKOUT = "root/checkout"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}

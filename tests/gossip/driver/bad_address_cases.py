@@ -1,20 +1,16 @@
 """Sends to addresses that only the kernel may refuse. `test_own_networks.py` runs these."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from gossip.wire.messages import Alive, Ping
 from gossip.wire.packet import PacketCodec
 from tests.gossip.driver import test_datagrams
-
-if TYPE_CHECKING:
-    from gossip.driver.datagrams import Datagrams
-    from tests.gossip.driver.conftest import StartNode
+lazy from gossip.driver.datagrams import Datagrams
+lazy from tests.gossip.driver.conftest import StartNode
 
 sender, receiver, received = test_datagrams.sender, test_datagrams.receiver, test_datagrams.received
 

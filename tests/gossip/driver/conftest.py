@@ -1,7 +1,5 @@
 """Every coroutine test of this folder runs on asyncio's own loop and on uvloop."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from typing import Any

@@ -1,11 +1,10 @@
 """Probes, push/pull and joins over IPv4, IPv6 and both (R-35)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -14,12 +13,8 @@ from gossip.wire.address import join_host_port
 from simulations.local.ports import Ports
 from tests.support.agents import eventually
 from tests.support.driver import address, alive, until_alive
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from gossip import Cluster
-    from tests.gossip.driver.conftest import StartNode
+lazy from gossip import Cluster
+lazy from tests.gossip.driver.conftest import StartNode
 
 V4, V6 = "127.0.0.1", "::1"
 KEY = bytes(range(32))

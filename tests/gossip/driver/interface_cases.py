@@ -1,12 +1,10 @@
 """The address advertised under a wildcard bind. Run by test_own_networks.py."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -19,9 +17,6 @@ from tests.support.agents import HASTY, eventually, running
 from tests.support.driver import address, until_alive
 from tests.support.forwarding import server
 from tests.support.own_network import ip
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 ALL = "0.0.0.0"
 LAN = "172.18.0.5/16 dev eth0"

@@ -1,11 +1,9 @@
 """Members with link-local addresses (R-35). Run by test_own_networks.py."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -14,10 +12,8 @@ from tests.support.agents import eventually, running
 from tests.support.driver import alive, until_alive
 from tests.support.forwarding import join, join_wan, server
 from tests.support.own_network import LINK_LOCAL
-
-if TYPE_CHECKING:
-    from gossip import Cluster
-    from tests.gossip.driver.conftest import StartNode
+lazy from gossip import Cluster
+lazy from tests.gossip.driver.conftest import StartNode
 
 FAST: dict[str, Any] = {
     "probe_interval": 0.2,

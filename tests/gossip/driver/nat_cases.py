@@ -5,11 +5,10 @@ the NAT and appears to come from the original destination. Any other packet star
 comes from a NAT port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -20,11 +19,7 @@ from gossip.wire.packet import PacketCodec
 from tests.support.agents import eventually
 from tests.support.driver import alive, pool, until_alive
 from tests.support.nat import FIRST_PORT, LAST_PORT
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from tests.gossip.driver.conftest import StartNode
+lazy from tests.gossip.driver.conftest import StartNode
 
 VSN = bytes((1, 5, 2, 2, 5, 4))
 FAST: dict[str, Any] = {

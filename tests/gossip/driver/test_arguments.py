@@ -1,21 +1,16 @@
 """Mistakes of an application: each is an error at the call that makes it, and changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from pathlib import Path
 
 import pytest
 
 from gossip import Cluster, Config, ConfigError, GossipError, JoinError, LimitError, UserEvent
 from tests.support.agents import eventually
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.gossip.driver.conftest import StartNode
+lazy from tests.gossip.driver.conftest import StartNode
 
 LATER = 5.0
 """Seconds after which a call counts as hung."""

@@ -1,10 +1,9 @@
 """The documented encryption rollout on a running pool that contains an outsider."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode, urlsafe_b64encode
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 import pytest
 
@@ -17,11 +16,7 @@ from gossip.wire.serf import KeyRequest, Query, Relay
 from simulations.virtual import VirtualLoop
 from simulations.world.trace import Trace
 from tests.support.virtual_time import in_virtual_time
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from gossip import KeyResult
+lazy from gossip import KeyResult
 
 KEY, NEW, FORGED = bytes(range(32)), bytes(range(50, 82)), b"\x66" * 32
 NAMES = ["one", "two", "three"]

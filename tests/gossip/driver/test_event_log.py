@@ -1,7 +1,5 @@
 """The event log of a `Cluster`: cursors across restarts, catching up, and disks that fail."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Writing private files: what is on the disk after a crash, and what others can see of it."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

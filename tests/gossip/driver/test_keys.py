@@ -1,13 +1,13 @@
 """Keys of a whole pool: install, use, remove, list, rotate, and the file that keeps them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 import os
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator, Awaitable, Callable
+lazy from pathlib import Path
 
 import pytest
 
@@ -17,15 +17,10 @@ from gossip.driver.keyring_file import read_keyring, write_keyring
 from gossip.keys.rotation import rotate
 from gossip.wire.keyring import encode_key, fingerprint
 from tests.support import internals
+lazy from gossip import RotationStep
+lazy from gossip.keys.manager import KeyOperation
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-    from pathlib import Path
-
-    from gossip import RotationStep
-    from gossip.keys.manager import KeyOperation
-
-    Start = Callable[..., Awaitable[Cluster]]
+type Start = Callable[..., Awaitable[Cluster]]
 
 OLD, NEW, THIRD = bytes(32), b"\x01" * 32, b"\x02" * 16
 SOON_FAILED = {"probe_interval": 0.2, "probe_timeout": 0.1, "suspicion_mult": 1}

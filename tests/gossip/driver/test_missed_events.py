@@ -1,10 +1,9 @@
 """A member that returns gets the events that it missed; a newcomer gets no old ones."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Callable
+lazy from pathlib import Path
 
 import pytest
 
@@ -12,10 +11,6 @@ from gossip import Cluster, Config, SyncCluster, UserEvent
 from gossip.serf.snapshot import Snapshot
 from tests.support.agents import eventually
 from tests.support.driver import address
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-    from pathlib import Path
 
 
 def config(name: str, port: int = 0) -> Config:

@@ -1,7 +1,5 @@
 """Networks with NAT (R-08), link-local addresses (R-35), no default route or only loopback."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.own_network import run_in_own_network

@@ -1,12 +1,11 @@
 """Queries through the driver: replies as they come, handlers that may be slow or fail."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable
 
 import pytest
 
@@ -24,12 +23,8 @@ from gossip import (
 from gossip.calls.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
 from simulations.local.wait import eventually
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from gossip.calls.queries import QueryHandler
-    from tests.gossip.driver.conftest import StartNode
+lazy from gossip.calls.queries import QueryHandler
+lazy from tests.gossip.driver.conftest import StartNode
 
 
 def address(cluster: Cluster) -> str:

@@ -1,18 +1,13 @@
 """Joining a pool whose seeds are not there yet, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
 from gossip import Cluster, Config, ConfigError, GossipError, JoinError, LimitError
-
-if TYPE_CHECKING:
-    from simulations.fixture.virtual import VirtualCluster
+lazy from simulations.fixture.virtual import VirtualCluster
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 

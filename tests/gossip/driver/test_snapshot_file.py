@@ -1,7 +1,5 @@
 """Snapshot files on working, full, broken and slow disks, and across restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -11,7 +9,9 @@ import time
 from collections import Counter
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -26,10 +26,6 @@ from gossip.system.locked_file import LockedFile
 from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.driver import address, alive, until_alive
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 FAST = {
     "probe_interval": 0.2,

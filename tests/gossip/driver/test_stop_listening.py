@@ -1,19 +1,14 @@
 """Stopping a server also closes connections that are still being accepted."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 import uvloop
 
 from gossip.system.sockets import bound_socket, stop_listening
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 @pytest.mark.sampled

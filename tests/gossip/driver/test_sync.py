@@ -1,14 +1,13 @@
 """SyncCluster: the library for threads, on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -25,11 +24,7 @@ from gossip import (
 )
 from gossip.wire.address import join_host_port
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from gossip import QueryReceived
+lazy from gossip import QueryReceived
 
 SOON = 10.0
 

@@ -1,9 +1,7 @@
 """Blocking queries: versions and wake-ups (S16, L10)."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Coroutine
 
 import pytest
 from hypothesis import strategies as st
@@ -11,9 +9,6 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from gossip.system.waiters import Changes
 from tests.support.effort import MACHINES
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
 
 
 class ChangesMachine(RuleBasedStateMachine):

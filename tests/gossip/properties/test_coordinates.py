@@ -1,7 +1,5 @@
 """R-33: whatever members say about themselves, our own coordinate stays one that can be used."""
 
-from __future__ import annotations
-
 import random
 from math import isfinite
 from typing import Any

@@ -1,9 +1,8 @@
 """Network input never raises, every drop is counted, and bounds hold (S13, S20)."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 import pytest
 from hypothesis import given, settings
@@ -42,11 +41,7 @@ from gossip.wire.values import NodeFilter, TagFilter
 from tests.support import internals
 from tests.support import strategies as wire
 from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, ip_of
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.events import Member
+lazy from gossip.events import Member
 
 FEW = settings(max_examples=100, deadline=None)
 

@@ -1,7 +1,5 @@
 """R-31: the answer to a list of keys always fits, always parses, and says what it leaves out."""
 
-from __future__ import annotations
-
 import re
 
 from hypothesis import given, settings

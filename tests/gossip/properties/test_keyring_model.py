@@ -1,7 +1,5 @@
 """The keyring compared with a list of keys, and what was sealed with which of them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule

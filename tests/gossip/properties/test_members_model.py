@@ -1,7 +1,5 @@
 """The member table and its orders compared with a dictionary of statuses."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,9 +1,6 @@
 """The broadcast queue compared with a list that is searched from front to back."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import strategies as st
@@ -11,9 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from gossip.swim.broadcast import LOOKAHEAD, MESSAGE_OVERHEAD, Broadcast, TransmitQueue
 from tests.support.effort import MACHINES
-
-if TYPE_CHECKING:
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 MEMBERS: list[Address] = [(f"10.0.0.{number}", 7946) for number in range(1, 5)]
 STRANGER: Address = ("192.0.2.1", 7946)

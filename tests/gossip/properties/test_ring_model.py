@@ -1,7 +1,5 @@
 """The ring of user events compared with a dictionary of everything ever seen."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule

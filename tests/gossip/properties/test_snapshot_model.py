@@ -1,7 +1,5 @@
 """Model test: the snapshot file replays after any history and any damage."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The timers compared with a list that is sorted anew each time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,9 +1,8 @@
 """R-36: with a checksum or encryption no packet with a flipped bit is taken for another message."""
 
-from __future__ import annotations
-
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -11,11 +10,7 @@ from gossip.errors import WireError
 from gossip.wire.messages import Alive, Dead, Message, Ping, Suspect, UserMessage, decode_message
 from gossip.wire.serf import JoinIntent, UserEvent, decode_serf
 from tests.support.wire import KEY, packet_codec
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from gossip.wire.packet import PacketCodec
+lazy from gossip.wire.packet import PacketCodec
 
 
 def random_message(random: Random) -> Message:

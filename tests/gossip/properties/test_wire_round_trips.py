@@ -1,7 +1,5 @@
 """Whatever is encoded decodes to the same, through every layer."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

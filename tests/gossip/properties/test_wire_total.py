@@ -1,9 +1,8 @@
 """Any bytes give a value or WireError, and nothing else (fuzz of each entry to the wire)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 from hypothesis import given
@@ -21,11 +20,7 @@ from gossip.wire.stream import StreamReader
 from gossip.wire.values import decode_coordinate, decode_filter, decode_tags
 from tests.support import strategies as wire
 from tests.support.wire import KEY, keys_of, packet_codec, stream_codec, vectors
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.wire.packet import PacketCodec
+lazy from gossip.wire.packet import PacketCodec
 
 packets = st.sampled_from([bytes.fromhex(v["hex"]) for v in vectors("udp") if not v.get("key")])
 streams = st.sampled_from([bytes.fromhex(v["hex"]) for v in vectors("tcp") if not v.get("key")])

@@ -1,7 +1,5 @@
 """Name conflicts are decided by the votes of other members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

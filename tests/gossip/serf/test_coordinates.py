@@ -1,7 +1,5 @@
 """Vivaldi: distances, and how the answers to our probes move our coordinate."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 from math import inf, nan, sqrt

@@ -1,7 +1,5 @@
 """Lamport clocks and their jump limit (R-43)."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.serf.lamport import HIGHEST_TIME, LamportClock

@@ -1,7 +1,5 @@
 """Graceful leave: intent, then farewell, while the node keeps answering."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

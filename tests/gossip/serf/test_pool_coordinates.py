@@ -1,7 +1,5 @@
 """Sending, storing and removing the coordinates carried by acks."""
 
-from __future__ import annotations
-
 from math import nan
 from typing import Any
 

@@ -1,9 +1,6 @@
 """Rejoin: a node with a snapshot goes on where it was, and looks for its pool."""
 
-from __future__ import annotations
-
 import itertools
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,9 +11,7 @@ from gossip.wire.address import join_host_port
 from gossip.wire.serf import Query, StateSync
 from tests.support import internals
 from tests.support.rigs import PORT, NodeRig, address_of
-
-if TYPE_CHECKING:
-    from gossip.swim.exchange import Exchange
+lazy from gossip.swim.exchange import Exchange
 
 
 def remembering(*alive: str, failed: tuple[str, ...] = (), clocks: bytes = b"") -> Snapshot:

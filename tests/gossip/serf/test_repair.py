@@ -1,7 +1,5 @@
 """Repair: a gap in event times is requested a few times and then abandoned."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.serf.lamport import LamportClock

@@ -1,7 +1,5 @@
 """Our own tags, and the mark by which our nodes know one another."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import ConfigError

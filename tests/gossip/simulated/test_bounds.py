@@ -1,12 +1,11 @@
 """R-51, R-52, R-54: a node's memory and work are bounded at any cluster size."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from types import FrameType
 
 import pytest
 
@@ -16,13 +15,8 @@ from gossip.wire.messages import Ack, Alive, IndirectPing, Nack, Ping, Suspect, 
 from gossip.wire.serf import JoinIntent, LeaveIntent, Query, UserEvent
 from tests.support.rigs import PORT, STRANGER, VSN, NodeRig, address_of, ip_of
 from tests.support.virtual_time import in_virtual_time
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
-
-    from gossip.swim.exchange import Exchange
-    from gossip.wire.messages import Message
+lazy from gossip.swim.exchange import Exchange
+lazy from gossip.wire.messages import Message
 
 PACKAGE = str(Path(gossip.__file__).parent)
 

@@ -1,8 +1,6 @@
 """R-56, S14: no message sets off an endless chain of others, and none much larger than itself."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 
@@ -25,14 +23,10 @@ from simulations.world.watch import Watch
 from simulations.world.world import World
 from tests.support.pools import Host, Pool
 from tests.support.rigs import VSN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.wire.address import Address
-    from gossip.wire.messages import Message
-    from gossip.wire.serf import SerfMessage
-    from simulations.world.chains import Depths
+lazy from gossip.wire.address import Address
+lazy from gossip.wire.messages import Message
+lazy from gossip.wire.serf import SerfMessage
+lazy from simulations.world.chains import Depths
 
 DEEPEST = 8
 CALLS = 3 * 8 * 8

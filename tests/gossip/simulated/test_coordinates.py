@@ -1,19 +1,15 @@
 """Estimated round trips converge, even between members that never probed each other."""
 
-from __future__ import annotations
-
 import random
 from itertools import combinations
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
 
 from gossip.serf.coordinates import distance
 from tests.support.pools import Host, Pool
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 HOP = 0.0005
 

@@ -1,7 +1,5 @@
 """E1 to E7: a member gets every event once and in its sender's order, or is told what it missed."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.events import UserEvent

@@ -1,7 +1,5 @@
 """User events across upgrades, lost files, long quiet times and very many runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.events import Gap, UserEvent

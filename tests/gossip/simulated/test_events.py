@@ -1,7 +1,5 @@
 """User events: to everybody, once, soon, within the budget of packets."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

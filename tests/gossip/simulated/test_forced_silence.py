@@ -1,7 +1,5 @@
 """A force-leave of a silent member, in a pool with a long `silence_grace`."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.events import MemberStatus

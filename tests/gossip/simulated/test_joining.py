@@ -1,10 +1,9 @@
 """Mass joins, restarts, address changes and pools that must not mix."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 import pytest
 
@@ -18,11 +17,7 @@ from gossip.events import (
 )
 from gossip.wire.keyring import Keyring
 from tests.support.pools import Host, Pool
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from gossip.events import Admit
+lazy from gossip.events import Admit
 
 ALIVE = MemberStatus.ALIVE
 

@@ -1,7 +1,5 @@
 """Forged messages stay attributed to their sender after its process ends."""
 
-from __future__ import annotations
-
 import random
 
 from gossip.swim.members import Status

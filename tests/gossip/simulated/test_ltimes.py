@@ -1,18 +1,12 @@
 """The S8 checker: which clock updates a killed process may lose."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from simulations.campaign.checkers import CHECKERS
 from simulations.world.disk import Disk
 from simulations.world.watch import Watch
 from simulations.world.world import World
-
-if TYPE_CHECKING:
-    from simulations.world.host import Host
+lazy from simulations.world.host import Host
 
 FAR = 10**6
 

@@ -1,7 +1,5 @@
 """A member's memory levels off under steady events and failures."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

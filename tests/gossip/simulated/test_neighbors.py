@@ -1,7 +1,5 @@
 """Lone events get fewer copies, but only in a calm pool where every member can pull."""
 
-from __future__ import annotations
-
 from statistics import median
 
 import pytest

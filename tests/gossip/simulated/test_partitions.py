@@ -1,19 +1,13 @@
 """Short and long partitions heal, even in the smallest pools (R-16, R-57)."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 
 from gossip.events import MemberFailed, MemberStatus
 from tests.support.pools import Host, Pool
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.fixture.virtual import VirtualCluster
+lazy from simulations.fixture.virtual import VirtualCluster
 
 FAILED = MemberStatus.FAILED
 

@@ -1,7 +1,5 @@
 """A member's address passes to a node of another pool, and the pools stay apart (S12)."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.config import Config

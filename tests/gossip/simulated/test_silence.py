@@ -1,7 +1,5 @@
 """Silences that must pass: those within `silence_grace`, and two short troubles in a row."""
 
-from __future__ import annotations
-
 import statistics
 
 import pytest

@@ -1,21 +1,16 @@
 """After `retry_join`, a cluster stays joined to its seeds at a bounded cost. In virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import pytest
 
 from gossip import Cluster, Config, UserEvent
 from gossip.system.resolve import MAX_RESOLVED
 from simulations.virtual.machine import VirtualMachine
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.fixture.virtual import VirtualCluster
+lazy from simulations.fixture.virtual import VirtualCluster
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 

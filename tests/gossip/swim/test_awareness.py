@@ -1,7 +1,5 @@
 """Lifeguard's local health score."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.swim.awareness import Awareness

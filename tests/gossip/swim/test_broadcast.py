@@ -1,20 +1,14 @@
 """The transmit-limited queue."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+lazy from types import FrameType
 
 import pytest
 
 from gossip.swim import broadcast as module
 from gossip.swim.broadcast import LOOKAHEAD, MAX_TOLD, Broadcast, TransmitQueue, retransmit_limit
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from types import FrameType
-
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 ANN: Address = ("10.0.0.1", 7946)
 BOB: Address = ("10.0.0.2", 7946)

@@ -1,10 +1,8 @@
 """When broadcasts leave and to whom: first copies at once, the rest at ticks, within the budget."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -21,9 +19,7 @@ from gossip.swim.members import Record, Status
 from gossip.swim.runtime.timers import Timers
 from tests.support import internals
 from tests.support.rigs import SwimRig, address_of, alive, info_of
-
-if TYPE_CHECKING:
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 ROOM = 1398
 

@@ -1,20 +1,15 @@
 """The member table: which news replaces what, the probe order, and choosing at random."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import combinations, product
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection
 
 import pytest
 
 from gossip.swim.members import MemberTable, Record, Status, supersedes
 from tests.support import internals
 from tests.support.rigs import info_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
 
 ALIVE, SUSPECT, DEAD, LEFT = Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT
 

@@ -1,7 +1,5 @@
 """Suspicion timers: Lifeguard's table of timeouts, and the timers of all suspects."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.config import Config

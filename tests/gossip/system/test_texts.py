@@ -1,7 +1,5 @@
 """Text files in the forms in which people save them."""
 
-from __future__ import annotations
-
 import codecs
 
 import pytest

@@ -1,7 +1,5 @@
 """Addresses of the wire and addresses that users type (R-35)."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import ConfigError, WireError

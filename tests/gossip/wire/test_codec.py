@@ -1,7 +1,5 @@
 """The msgpack dialect: strict when writing, lenient and total when reading."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

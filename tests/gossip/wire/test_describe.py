@@ -1,7 +1,5 @@
 """Readable descriptions of packets and streams, including dropped parts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

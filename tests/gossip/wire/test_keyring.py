@@ -1,7 +1,5 @@
 """Keys: order, changes, encryption of versions 0 and 1."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

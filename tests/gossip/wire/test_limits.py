@@ -1,8 +1,6 @@
 """R-27: each declared size at its limit, around it, negative and absurd."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 
@@ -11,9 +9,6 @@ from gossip.wire import limits
 from gossip.wire.codec import pack
 from gossip.wire.stream import StreamReader
 from tests.support.wire import KEY, stream_codec
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 KIB, MIB = 1024, 1024 * 1024
 

@@ -1,7 +1,5 @@
 """LZW: Go's variant, in slices, within limits (R-26, H6)."""
 
-from __future__ import annotations
-
 import tracemalloc
 from random import Random
 

@@ -1,7 +1,5 @@
 """R-28: each file of the corpus is one way in which a peer's bytes once did harm, or could."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """memberlist's messages on the wire."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import WireError

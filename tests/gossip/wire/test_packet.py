@@ -1,7 +1,5 @@
 """The layers of a packet: order, limits, what is refused and what is left out."""
 
-from __future__ import annotations
-
 import tracemalloc
 from typing import Any
 from zlib import crc32

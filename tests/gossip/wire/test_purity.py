@@ -1,7 +1,5 @@
 """The wire is pure, and msgpack and cryptography stay in their one place each."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

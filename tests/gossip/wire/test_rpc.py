@@ -1,7 +1,5 @@
 """Serf's agent RPC in bytes: as a genuine agent and its clients write it, and any other bytes."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

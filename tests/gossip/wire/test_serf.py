@@ -1,7 +1,5 @@
 """Serf's messages on the wire."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import WireError

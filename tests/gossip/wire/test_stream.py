@@ -1,7 +1,5 @@
 """Streams: framing, label, encryption, error replies, slices."""
 
-from __future__ import annotations
-
 import tracemalloc
 from typing import Any
 

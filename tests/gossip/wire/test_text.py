@@ -1,7 +1,5 @@
 """Names are text by convention only: whatever bytes they have come back as they were."""
 
-from __future__ import annotations
-
 from gossip.wire.messages import Suspect, decode_message
 from gossip.wire.values import decode_tags, encode_tags
 

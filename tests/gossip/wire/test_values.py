@@ -1,7 +1,5 @@
 """Tags, filters and coordinates."""
 
-from __future__ import annotations
-
 from math import inf, nan
 
 import pytest

@@ -1,7 +1,5 @@
 """Recorded Serf traffic decodes as expected and re-encodes to the same bytes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

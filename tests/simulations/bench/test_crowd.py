@@ -1,7 +1,5 @@
 """The crowd's benchmark runs around a real agent; times are never judged."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """The driver's bench: a real node takes every packet on each event loop."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Smoke tests of the HTTP benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

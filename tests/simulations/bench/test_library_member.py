@@ -1,16 +1,11 @@
 """Our bare node behind the interface that the figures use."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 import pytest
 
 from simulations.bench.lab import Lab
 from simulations.bench.news import Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 FIGURES_NEED = 10.0
 """Seconds that each step may take at most here."""

@@ -1,7 +1,5 @@
 """The load generator's response parsing and error handling."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

@@ -1,10 +1,8 @@
 """Agent selection and accounting in the mixed-pool benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import math
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,11 +14,7 @@ from simulations.bench.report import Report
 from simulations.bench.traffic import Traffic
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 
 def ignore(_text: str) -> None:

@@ -1,7 +1,5 @@
 """Parsing observations from agent logs and library member output."""
 
-from __future__ import annotations
-
 import pytest
 
 from simulations.bench.news import Kind, NewsFeed, json_news, log_news

@@ -1,7 +1,5 @@
 """The plans by which agents are stopped."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from simulations.bench.figures import pause

@@ -1,7 +1,5 @@
 """Medians, ratios and verdicts in the benchmark report."""
 
-from __future__ import annotations
-
 import json
 import math
 

@@ -1,7 +1,5 @@
 """The measuring helper and the benchmark of the wire run and report; times are never judged."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 

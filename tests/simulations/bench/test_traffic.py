@@ -1,7 +1,5 @@
 """Packets are counted exactly, in a network that only the experiment uses."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Short campaigns for G-1, G-2 and G-5. `python -m simulations` runs longer ones."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -10,7 +8,7 @@ import shlex
 import signal
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -23,9 +21,6 @@ from simulations.world.world import World
 from tests import ROOT
 from tests.support.effort import sample
 from tests.support.shared import once
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 MINUTES = 5.0
 LARGE = 32

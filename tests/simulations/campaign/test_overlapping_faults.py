@@ -1,7 +1,5 @@
 """In virtual time each fault lasts for its own time, and a step that does nothing fails."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 

@@ -1,18 +1,13 @@
 """R-50: every packet replayed again and again breaks nothing."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.members import Status
 from gossip.wire.keyring import Keyring
 from tests.support.pools import Host, Pool
-
-if TYPE_CHECKING:
-    from gossip.swim.members import Record
-    from gossip.wire.address import Address
+lazy from gossip.swim.members import Record
+lazy from gossip.wire.address import Address
 
 
 class Watch:

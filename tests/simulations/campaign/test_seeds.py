@@ -1,7 +1,5 @@
 """Regression tests for campaign seeds."""
 
-from __future__ import annotations
-
 import pytest
 
 from simulations.campaign.campaign import run_seed

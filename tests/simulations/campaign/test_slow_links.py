@@ -1,7 +1,5 @@
 """In virtual time, a delay with nodes slows the packets between those nodes and the rest."""
 
-from __future__ import annotations
-
 from random import Random
 from statistics import fmean
 

@@ -1,8 +1,6 @@
 """Recording the bundled plans in virtual time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -14,9 +12,6 @@ from simulations.cluster.virtual import run_virtual
 from simulations.local.agent import FAILED
 from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PLANS = sorted(path.stem for path in (ROOT / "simulations" / "plans").glob("*.toml"))
 PLANS = [name for name in PLANS if not Plan.find(name).is_baseline]  # tests/docs/test_papers.py

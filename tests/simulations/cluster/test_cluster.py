@@ -1,7 +1,5 @@
 """Startup, faults and cleanup of local agent clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -11,7 +9,6 @@ import socket
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -22,9 +19,7 @@ from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.support.dig import dig
 from tests.support.prerequisites import require_ipv6
-
-if TYPE_CHECKING:
-    from simulations.fixture.processes import ProcessCluster
+lazy from simulations.fixture.processes import ProcessCluster
 
 
 @pytest.mark.gossip_cluster(kind="processes")

@@ -1,7 +1,5 @@
 """Datacenters as processes: each a pool of its own, their servers together in the WAN pool."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
@@ -9,7 +7,8 @@ import os
 import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -19,11 +18,7 @@ from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.simulations.cluster.test_cluster import demo, finished
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from simulations.cluster import LocalAgent
+lazy from simulations.cluster import LocalAgent
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """Plans on real agents: the effect of each fault, and cleanup after a run."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -11,7 +9,8 @@ import sys
 import tempfile
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -24,11 +23,7 @@ from simulations.local.wait import eventually
 from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_tun
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from simulations.cluster.results.live import Row
+lazy from simulations.cluster.results.live import Row
 
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_mult": 2}
 

@@ -1,7 +1,5 @@
 """Faults on processes, seen from the nodes: they last, follow their nodes and are counted."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

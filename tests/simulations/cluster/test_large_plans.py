@@ -1,7 +1,5 @@
 """The work of a plan that starts joined grows with its packets and steps. Work is counted, never timed."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from random import Random

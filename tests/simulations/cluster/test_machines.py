@@ -1,7 +1,5 @@
 """nftables rules between network namespaces."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

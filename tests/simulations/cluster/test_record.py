@@ -1,9 +1,7 @@
 """Figures and reports derived from constructed records."""
 
-from __future__ import annotations
-
 import itertools
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
@@ -29,9 +27,6 @@ from simulations.local.agent import ALIVE, FAILED
 from simulations.plans.plan import Plan
 from simulations.reports.scenario import Lines
 from simulations.world.world import NotReachedError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 NAMES = ("a", "b", "c")
 

@@ -1,7 +1,5 @@
 """Delay, duplication and ordering of packets in the relay."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

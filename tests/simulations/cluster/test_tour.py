@@ -1,12 +1,12 @@
 """A service's life cycle in a datacenter of one server and two client processes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import pytest
 
@@ -14,12 +14,7 @@ from agent.config.schema import AgentConfig, GossipTuning
 from simulations.campaign.bounds import Bounds
 from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from simulations.cluster import LocalAgent
+lazy from simulations.cluster import LocalAgent
 
 HURRY = GossipTuning(probe_interval=0.5, probe_timeout=0.25, gossip_interval=0.1, suspicion_mult=2)
 BUSY = 5.0

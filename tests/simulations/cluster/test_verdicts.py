@@ -1,7 +1,5 @@
 """Expectations and programs in exit statuses, reports and JUnit files, and the command ``run``."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import replace

@@ -1,11 +1,10 @@
 """The vectorised model, and its agreement with the exact simulator."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from math import e, inf, isinf
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import numpy as np
 import pytest
@@ -24,9 +23,6 @@ from simulations.experiments.model.detection import detect, probe_failure
 from simulations.experiments.model.exact import WARM_UP, ObservedWorld, exact_spread
 from simulations.experiments.model.planning import KILLED, OURS, SILENT, TICKS, plan, plots
 from simulations.experiments.model.spread import Pool, quantile, spread
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def pool(members: int, *, loss: float = 0.0, **settings: Any) -> Pool:

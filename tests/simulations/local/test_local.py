@@ -1,7 +1,5 @@
 """Ports, waiting and HTTP for the processes of this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """Tests skip or fail clearly when no private network is available."""
 
-from __future__ import annotations
-
 import struct
 import subprocess
 from typing import Any

@@ -1,23 +1,18 @@
 """Lifetime and output of child processes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.processes import is_alive
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SLEEP = "import time; print('up', flush=True); time.sleep(60)"
 WITH_CHILD = (

@@ -1,20 +1,15 @@
 """CPU time and memory of processes as the kernel keeps them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from simulations.local.usage import cpu_seconds, memory, python_compiled
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def test_cpu_time_of_a_process_is_the_kernels_own_clock() -> None:

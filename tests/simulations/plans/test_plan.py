@@ -1,10 +1,9 @@
 """Parsing and validation of fault plans."""
 
-from __future__ import annotations
-
 import json
 import random
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -12,9 +11,6 @@ from simulations.campaign.campaign import plan_of
 from simulations.campaign.faults import Faults
 from simulations.plans.plan import ACTIONS, Plan, PlanError, Step, select
 from simulations.sweep.grid import Source
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 TOML = """
 name = "restart under loss"

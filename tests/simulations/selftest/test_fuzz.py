@@ -1,12 +1,10 @@
 """A short fuzzing run for G-3. ``python -m simulations fuzz`` runs longer ones."""
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 
@@ -18,9 +16,6 @@ from simulations.local.workers import in_processes
 from simulations.selftest.fuzz import fuzzer as fuzzing
 from simulations.selftest.fuzz.entries import NAMES, targets
 from simulations.selftest.fuzz.fuzzer import Target, damaged, fuzz
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 INPUTS = 50_000
 HALVES = [pytest.param(INPUTS // 2, seed, marks=pytest.mark.slow) for seed in (1, 2)]

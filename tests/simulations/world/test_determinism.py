@@ -1,7 +1,5 @@
 """The same seed gives the same history, in every process."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """The fast path gives the core's results. `test_joined` and `test_shared` compare whole histories."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -5,12 +5,11 @@ way to it, without containers: ``Change.way.PROBE``. The site has no page for su
 field is listed only if the manual uses it. An enum is listed whole: a program meets all its values.
 """
 
-import ast
 import dataclasses
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from enum import Enum
-from functools import cache
 from importlib import import_module
 
 import gossip
@@ -25,12 +24,12 @@ def returned_by(cls):
         if key.startswith("_") or not inspect.isfunction(function):
             continue
         name = f"{cls.__name__}.{key}{'' if is_property else '()'}"
-        yield from _annotation(name, function.__annotations__.get("return"), function.__module__)
+        yield from _annotation(name, _as_text(function).get("return"), function.__module__)
 
 
 def _annotation(name, annotation, module):
     for word in re.findall(r"\w+", str(annotation)):
-        cls = _names_in(module).get(word)
+        cls = getattr(import_module(module), word, None)
         if not inspect.isclass(cls):
             continue
         if issubclass(cls, Enum) and word not in gossip.__all__:
@@ -43,7 +42,7 @@ def _annotation(name, annotation, module):
 
 def _record(name, cls):
     for base in cls.__mro__:
-        fields = inspect.get_annotations(base)
+        fields = _as_text(base)
         properties = [key for key, member in vars(base).items() if isinstance(member, property)]
         for key in (*fields, *properties):
             if _is_shown(name, key):
@@ -61,14 +60,5 @@ def _is_shown(name, key):
     return name in gossip.__all__ or manual.shows_attribute(owner, key)
 
 
-@cache
-def _names_in(module_name):
-    """Return a module's names, with those that it imports only for type checkers."""
-    module = import_module(module_name)
-    names = dict(vars(module))
-    for statement in ast.parse(inspect.getsource(module)).body:
-        for node in statement.body if isinstance(statement, ast.If) else ():
-            if isinstance(node, ast.ImportFrom) and node.module.startswith("gossip."):
-                source = vars(import_module(node.module))
-                names |= {one.asname or one.name: source.get(one.name) for one in node.names}
-    return names
+def _as_text(owner):
+    return get_annotations(owner, format=Format.STRING)

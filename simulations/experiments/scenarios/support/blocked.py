@@ -4,21 +4,16 @@ Incoming and outgoing messages are released together when the block ends. Unlike
 (`World.pause`), a blocked node keeps probing and mistakes the silence for failed peers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from simulations.world.network import Network
 from simulations.world.shared import SharedWorld
 from simulations.world.world import MAX_BACKLOG
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from gossip.wire.address import Address
-    from simulations.world.chains import Depths
-    from simulations.world.host import Host
+lazy from gossip.wire.address import Address
+lazy from simulations.world.chains import Depths
+lazy from simulations.world.host import Host
 
 __all__ = ["BlockedWorld"]
 

@@ -1,7 +1,5 @@
 """The variants of failure detection that scenarios compare."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from simulations.world.switches import Component

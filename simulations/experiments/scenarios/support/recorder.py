@@ -1,19 +1,15 @@
 """Record timestamped application events and suspicions."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.members import Status
 from simulations.world.chains import NOTHING, Depths
 from simulations.world.watch import Watch
-
-if TYPE_CHECKING:
-    from gossip.events import Event
-    from gossip.wire.address import Address
-    from simulations.world.host import Host
-    from simulations.world.watch import Transition
+lazy from gossip.events import Event
+lazy from gossip.wire.address import Address
+lazy from simulations.world.host import Host
+lazy from simulations.world.watch import Transition
 
 __all__ = ["Recorder", "Suspected", "Told"]
 

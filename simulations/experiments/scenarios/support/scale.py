@@ -1,20 +1,14 @@
 """Measure simulation speed, memory use and convergence time for large pools."""
 
-from __future__ import annotations
-
 import gc
 import resource
 import sys
 from time import perf_counter, process_time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.events import MemberStatus
 from simulations.world.shared import SharedWorld, rare_collections
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from simulations.world.host import Host
+lazy from simulations.world.host import Host
 
 __all__ = ["measure"]
 

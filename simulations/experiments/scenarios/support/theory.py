@@ -4,8 +4,6 @@ Sources: SWIM (Das, Gupta, Motivala; DSN 2002), Pittel, "On spreading a rumor" (
 47, 1987), and memberlist's formulas. Times are in the caller's unit, usually periods.
 """
 
-from __future__ import annotations
-
 from math import ceil, e, log, log2
 
 __all__ = [

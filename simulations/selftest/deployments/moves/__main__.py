@@ -4,21 +4,16 @@ People copy disks, rename and move machines, and change keys. The exit status is
 in the wrong pool, was lost or was undone in silence, or if ordinary life needed a command.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from simulations.selftest.deployments.moves.draw import CHANGES, changes_of, draw
 from simulations.selftest.deployments.moves.situations import SITUATIONS
 from simulations.selftest.deployments.moves.steps import Step
 from simulations.selftest.deployments.moves.story import Story, play
 from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 class _Moves(Search[Story, Step, Counter[str]]):

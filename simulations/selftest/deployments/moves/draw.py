@@ -1,16 +1,11 @@
 """The story that follows from a seed: one change or two, and the order in which machines meet."""
 
-from __future__ import annotations
-
 from itertools import count, product
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
 
 from simulations.selftest.deployments.moves import steps
 from simulations.selftest.deployments.moves.story import BORDERS, HOSTS, Story
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 __all__ = ["CHANGES", "changes_of", "draw"]
 

@@ -1,14 +1,9 @@
 """One rule for each promise about data directories: D6 to D11 in tests/RULES.md. Pure."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator, Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from simulations.selftest.deployments.moves.truth import Disk, Event, Host, Pool, View
+lazy from simulations.selftest.deployments.moves.truth import Disk, Event, Host, Pool, View
 
 __all__ = ["judge_pool", "judge_run", "last_made", "not_run", "untold"]
 

@@ -1,12 +1,11 @@
 """Two pools of real agents on one network, and the calm in which they are judged."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from base64 import b64decode, b64encode
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
 
 from gossip.events import MemberStatus
 from simulations.selftest.deployments.commands import Commands
@@ -21,12 +20,8 @@ from simulations.selftest.deployments.moves.rules import (
 from simulations.selftest.deployments.moves.truth import Disk, Event, Host, View
 from simulations.selftest.deployments.retention import Retention
 from simulations.selftest.deployments.stage import CALM, PATIENCE
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from simulations.selftest.deployments.moves.truth import Pool
-    from simulations.selftest.incidents.fleet import Fleet
+lazy from simulations.selftest.deployments.moves.truth import Pool
+lazy from simulations.selftest.incidents.fleet import Fleet
 
 __all__ = ["Site"]
 

@@ -1,21 +1,16 @@
 """What people do to two pools. A step that changes a machine leaves it stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
 from abc import ABC, abstractmethod
 from base64 import b64encode
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from simulations.selftest.deployments.history import NEWS_TIME, Flags
 from simulations.selftest.deployments.moves.rules import last_made
-
-if TYPE_CHECKING:
-    from simulations.selftest.deployments.moves.site import Site
-    from simulations.selftest.deployments.moves.truth import Host
+lazy from simulations.selftest.deployments.moves.site import Site
+lazy from simulations.selftest.deployments.moves.truth import Host
 
 __all__ = [
     "Add", "Adopt", "Calm", "ChangeKey", "Copy", "Deploy", "Discard", "Fire", "Isolate", "Move",

@@ -1,11 +1,9 @@
 """A story is two pools and a list of steps. This module plays one."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from unittest.mock import patch
+lazy from collections.abc import Sequence
 
 from simulations.selftest.deployments.history import NEWS_TIME
 from simulations.selftest.deployments.moves.site import Site
@@ -13,11 +11,7 @@ from simulations.selftest.deployments.moves.truth import Pool
 from simulations.selftest.deployments.story import new_fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from simulations.selftest.deployments.moves.steps import Step
+lazy from simulations.selftest.deployments.moves.steps import Step
 
 __all__ = ["BORDERS", "HOSTS", "Story", "play"]
 
@@ -42,7 +36,7 @@ class Story:
         seed: decides IDs, keys and latencies.
     """
 
-    steps: Sequence[Step]
+    steps: "Sequence[Step]"
     border: str = "key"
     has_one_seed: bool = False
     seed: int = 1

@@ -1,7 +1,5 @@
 """Where each event was fired, and where each disk has been. Pure. Times are virtual seconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 __all__ = ["Disk", "Event", "Host", "Pool", "View"]

@@ -1,7 +1,5 @@
 """/v1/coordinate, and the coordinate in /v1/agent/self"""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from typing import Any

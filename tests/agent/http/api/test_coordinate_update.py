@@ -1,7 +1,5 @@
 """PUT /v1/coordinate/update"""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,9 +1,7 @@
 """?filter= and other parameters that narrow an answer, on every list that has them."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 import pytest
@@ -11,9 +9,7 @@ import pytest
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Methods
 from tests.support.agents import eventually
-
-if TYPE_CHECKING:
-    from tests.support.agents import TestAgent
+lazy from tests.support.agents import TestAgent
 
 WEB = {"Name": "web", "ID": "web-1", "Port": 80, "Tags": ["a"], "Check": {"TTL": "30s"}}
 DB = {"Name": "db", "Port": 81}

@@ -1,16 +1,12 @@
 """``/v1/agent/service/<id>``: one service, and hash-based blocking queries."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from agent.http.gate import GateLimits
 from tests.support.agents import Answer, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 PATH = "/v1/agent/service/w"
 HASH = "x-consul-contenthash"

@@ -1,7 +1,5 @@
 """``/v1/operator/keyring``, the keyring files behind it, and ``/v1/agent/query``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -9,7 +7,9 @@ import os
 import stat
 import sys
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
+lazy from pathlib import Path
 
 import pytest
 
@@ -20,10 +20,6 @@ from gossip.keys.manager import KeyResult
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests import ROOT
 from tests.support.agents import HASTY, WAN, Answer, TestAgent, eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
 
 OLD, NEW = encode_key(b"a" * 32), encode_key(b"b" * 32)
 PATH = "/v1/operator/keyring"

@@ -1,21 +1,16 @@
 """/v1/agent/query: a query ends once all expected members have answered."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
 from agent.model.watches import event_handler_plans
 from agent.watches.watcher import Watches
 from tests.support.agents import eventually, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from tests.support.agents import TestAgent
+lazy from tests.support.agents import TestAgent
 
 LONG = "timeout=60s"
 """Longer than the test timeout, so a query that waits this long fails the test."""

@@ -1,7 +1,5 @@
 """/v1/status"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

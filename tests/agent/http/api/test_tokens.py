@@ -1,9 +1,8 @@
 """Separate tokens for clients and for the agent, and changing them at run time."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 
@@ -16,11 +15,7 @@ from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join, server
 from tests.support.tls import PROVED, Certificates
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.support.agents import Answer, TestAgent
+lazy from tests.support.agents import Answer, TestAgent
 
 TOKENS = {
     "acl_token": "t-default",

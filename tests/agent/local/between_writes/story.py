@@ -3,8 +3,6 @@
 An operation is skipped if its service or check does not exist, so any part can be left out.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 
 NODE = ""

@@ -1,21 +1,16 @@
 """The requests that a pool serves when its power fails, and those that examine it afterwards."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import random
+lazy from collections.abc import Awaitable, Callable
 
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests.agent.restarts.power.record import JOB, LATEST, Found, Kind, Promises
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Awaitable, Callable
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = ["Clients", "node_id_of"]
 

@@ -1,26 +1,20 @@
 """Three agents whose data directories are on disks that can lose their power."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import os
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import random
+lazy from collections.abc import Sequence
 
 from gossip.wire.keyring import encode_key
 from simulations.cluster.cluster import LocalCluster
 from simulations.local.power_disk import PowerDisk
 from tests.agent.restarts.power.record import JOB, LATEST, MEMBERS
 from tests.agent.restarts.witness import Journal
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Sequence
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = ["Machines"]
 

@@ -4,14 +4,10 @@ An event's *label* is its payload, such as ``job-00012``. The numbers rise in th
 Times are ticks of the handlers' journal.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from tests.agent.restarts.history import Run
+lazy from tests.agent.restarts.history import Run
 
 __all__ = ["JOB", "LATEST", "MEMBERS", "Cut", "Found", "Kind", "Promises", "Record"]
 

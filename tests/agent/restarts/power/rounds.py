@@ -1,13 +1,12 @@
 """Runs the rounds: work, a power cut, a start, new events, and a look at what is left."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
 import random
 from itertools import count, islice
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Sequence
+lazy from pathlib import Path
 
 from simulations.cluster.cluster import leader_of
 from simulations.local.wait import eventually
@@ -15,12 +14,7 @@ from tests.agent.restarts.power.clients import Clients, node_id_of
 from tests.agent.restarts.power.machines import Machines
 from tests.agent.restarts.power.record import JOB, LATEST, MEMBERS, Cut, Kind, Record
 from tests.agent.restarts.power.rules import FINAL, judge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from pathlib import Path
-
-    from simulations.local.agent import LocalAgent
+lazy from simulations.local.agent import LocalAgent
 
 __all__ = ["cut_power", "schedule"]
 

@@ -8,20 +8,14 @@ a burst, only the runs of `latest` handlers wait for that. Outcomes and the prog
 not synced.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from itertools import pairwise
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterator
 
 from tests.agent.restarts.power.record import JOB, LATEST, MEMBERS, Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from tests.agent.restarts.history import Run
-    from tests.agent.restarts.power.record import Cut, Found, Record
+lazy from tests.agent.restarts.history import Run
+lazy from tests.agent.restarts.power.record import Cut, Found, Record
 
 __all__ = ["FINAL", "costs", "judge"]
 

@@ -1,7 +1,5 @@
 """A reader of each kind, written from the manual. Cursors and message IDs are opaque to them."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import base64
@@ -11,19 +9,16 @@ import re
 import signal
 import socket
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 from urllib.parse import urlencode
+lazy from collections.abc import AsyncGenerator, Sequence
 
 import msgpack
 
 from simulations.local.process import Process
 from tests.agent.restarts.readers.record import Closed, Got, Kind, Loss, Session
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
-
-    from simulations.local.agent import LocalAgent
-    from tests.agent.restarts.readers.record import Record
+lazy from simulations.local.agent import LocalAgent
+lazy from tests.agent.restarts.readers.record import Record
 
 __all__ = ["NUMBER", "READERS", "Reader", "Target"]
 

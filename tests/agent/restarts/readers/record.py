@@ -4,8 +4,6 @@ Events are numbered from 0 in the order of firing. Only one agent fires at a tim
 have them in that order too.
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, field
 

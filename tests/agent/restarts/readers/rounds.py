@@ -1,12 +1,11 @@
 """Fire bursts while an agent and its readers are disturbed, and record what the readers get."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import LocalCluster
@@ -18,12 +17,7 @@ from tests.agent.restarts.feed import WITHIN, program_of
 from tests.agent.restarts.readers.clients import NUMBER, READERS, Target
 from tests.agent.restarts.readers.record import Record
 from tests.agent.restarts.readers.rules import judge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from tests.agent.restarts.readers.clients import Reader
+lazy from tests.agent.restarts.readers.clients import Reader
 
 __all__ = ["ROUNDS", "disturb_readers"]
 

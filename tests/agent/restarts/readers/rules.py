@@ -1,15 +1,9 @@
 """The judge of readers. It imports nothing of the product, so it shares no mistake with it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tests.agent.restarts.readers.record import Closed, Got, Kind, Loss
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.agent.restarts.readers.record import Record, Session
+lazy from tests.agent.restarts.readers.record import Record, Session
 
 __all__ = ["judge"]
 

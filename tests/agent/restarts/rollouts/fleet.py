@@ -1,7 +1,5 @@
 """The agents, handlers and commands of a run of rollouts. Every action goes into its record."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -10,7 +8,9 @@ import shlex
 import signal
 import uuid
 from itertools import count
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import LocalCluster
@@ -20,10 +20,6 @@ from tests.agent.restarts.feed import WITHIN, program_of
 from tests.agent.restarts.history import Fault
 from tests.agent.restarts.rollouts.record import Command, Record, Survey
 from tests.agent.restarts.witness import CONFIG, Journal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 __all__ = ["BYSTANDER", "MEMBERS", "SELECTED", "Fleet"]
 

@@ -1,14 +1,11 @@
 """What a run of rollouts did and saw. Times are ticks of the handlers' journal."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from tests.agent.restarts.history import Fault, Run
+lazy from tests.agent.restarts.history import Fault, Run
 
 __all__ = ["ON_PROCESSES", "Command", "Kind", "Record", "Round", "Survey"]
 

@@ -1,21 +1,15 @@
 """The rounds of a run of rollouts. A held handler makes each disturbance hit the intended moment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Sequence
+lazy from pathlib import Path
 
 from tests.agent.restarts.rollouts.fleet import BYSTANDER, MEMBERS, SELECTED, Fleet
 from tests.agent.restarts.rollouts.record import ON_PROCESSES, Kind, Round
 from tests.agent.restarts.rollouts.rules import judge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from tests.agent.restarts.rollouts.record import Record
+lazy from tests.agent.restarts.rollouts.record import Record
 
 __all__ = ["disturb_rollouts"]
 

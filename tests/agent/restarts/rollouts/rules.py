@@ -1,19 +1,13 @@
 """Judges the record of a run of rollouts."""
 
-from __future__ import annotations
-
 import signal
 from base64 import b64decode
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from tests.agent.restarts.rollouts.record import Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from tests.agent.restarts.history import Run
-    from tests.agent.restarts.rollouts.record import Command, Record, Round, Survey
+lazy from tests.agent.restarts.history import Run
+lazy from tests.agent.restarts.rollouts.record import Command, Record, Round, Survey
 
 __all__ = ["judge", "met"]
 

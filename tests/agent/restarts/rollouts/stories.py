@@ -3,8 +3,6 @@
 They are stories of `simulations.selftest.deployments`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,8 +1,6 @@
 """Queries of others: which are new, which are for us, and the answers to Serf's own."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -23,9 +21,7 @@ from gossip.wire.serf import (
 )
 from gossip.wire.values import NodeFilter, TagFilter
 from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, ip_of
-
-if TYPE_CHECKING:
-    from gossip.wire.address import Address
+lazy from gossip.wire.address import Address
 
 ASKER = address_of("asker")
 

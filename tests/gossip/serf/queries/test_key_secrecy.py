@@ -1,9 +1,7 @@
 """Key queries require encryption, even on members that still allow plain packets."""
 
-from __future__ import annotations
-
 from base64 import b64encode, urlsafe_b64encode
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -26,10 +24,8 @@ from gossip.wire.serf import (
 from gossip.wire.stream import StreamCodec
 from gossip.wire.values import NodeFilter
 from tests.support.rigs import PORT, STRANGER, NodeRig, address_of, ip_of
-
-if TYPE_CHECKING:
-    from gossip.events import QueryReply
-    from gossip.wire.address import Address
+lazy from gossip.events import QueryReply
+lazy from gossip.wire.address import Address
 
 KEY, NEW = bytes(range(32)), b"\x01" * 32
 ROLLING_OUT: dict[str, Any] = {"verify_incoming": False, "verify_outgoing": False}

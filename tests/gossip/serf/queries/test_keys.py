@@ -1,7 +1,5 @@
 """Key queries: what they do to the ring, what is answered, and how changes wait for the disk."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

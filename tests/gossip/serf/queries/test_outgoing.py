@@ -1,8 +1,6 @@
 """Queries of our own: what is sent, whose replies count, and when it ends."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -12,9 +10,7 @@ from gossip.serf.queries.outgoing import DIRECT_FANOUT, MAX_OPEN_QUERIES, SPARE_
 from gossip.wire.serf import Query, QueryFlag, QueryResponse
 from gossip.wire.values import NodeFilter, TagFilter
 from tests.support.rigs import PORT, NodeRig, ip_of
-
-if TYPE_CHECKING:
-    from gossip.serf.queries.outgoing import OpenQuery
+lazy from gossip.serf.queries.outgoing import OpenQuery
 
 
 class Asked:

@@ -1,16 +1,10 @@
 """Intents about members that are not known yet."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from gossip.serf.status.intents import MAX_RECENT_INTENTS, RecentIntents
 from gossip.wire.serf import JoinIntent, LeaveIntent
-
-if TYPE_CHECKING:
-    from gossip.serf.status.rules import Intent
+lazy from gossip.serf.status.rules import Intent
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,5 @@
 """The numbered rules of a member's status, each without a node. The member is ``ann``."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from inspect import getsource

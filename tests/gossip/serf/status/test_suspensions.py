@@ -1,7 +1,5 @@
 """`Node.note_suspension`: an entry that arrives after the wake has a real age, which the rules compare."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.events import MemberStatus

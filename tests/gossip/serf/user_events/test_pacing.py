@@ -1,7 +1,5 @@
 """Pacing of user events by the event clock of the whole pool."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.serf.lamport import LamportClock

@@ -1,7 +1,5 @@
 """The ring of user events."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS, EventRing, Verdict

@@ -1,7 +1,5 @@
 """Rate and duration of reminders to recently dead members."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.swim.detection.reminders import MAX_AT_ONCE, PER_INTERVAL

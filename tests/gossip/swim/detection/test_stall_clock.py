@@ -1,7 +1,5 @@
 """Local time: stalls do not count (H8, R-09)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

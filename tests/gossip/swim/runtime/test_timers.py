@@ -1,14 +1,9 @@
 """The heap of deadlines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from gossip.swim.runtime.timers import COMPACT_ABOVE, Timers
 from tests.support import internals
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def noting[T](called: list[T], value: T) -> Callable[[float], None]:

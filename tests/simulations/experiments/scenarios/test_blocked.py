@@ -1,7 +1,5 @@
 """Nodes whose messages are held up."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from gossip.events import UserEvent

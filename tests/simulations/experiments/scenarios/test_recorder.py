@@ -1,7 +1,5 @@
 """The experiment recorder, and latency between sites."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent

@@ -1,7 +1,5 @@
 """Scenarios at their smallest, their reports, plots and command."""
 
-from __future__ import annotations
-
 import gc
 import json
 from dataclasses import replace

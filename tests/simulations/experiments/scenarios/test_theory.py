@@ -1,7 +1,5 @@
 """The formulas that experiments are compared with, against values from the papers and by hand."""
 
-from __future__ import annotations
-
 import random
 from math import e, log
 

@@ -50,7 +50,7 @@ def senders(answer: Any, kind: str) -> list[str]:
         ("load?ack&tag=rack=t", ["three", "two"], ["three", "two"]),
         ("who?ack&node=one&node=two&node=two", ["one", "two"], ["one", "two"]),
         ("who?ack&tag=rack=.&tag=rack=t", ["three", "two"], ["three", "two"]),
-        ("who?ack&tag=all&tag=rack=t&tag=dc=dc1&node=one&node=two", ["two"], ["two"]),
+        ("who?ack&tag=rack=t&tag=dc=dc1&node=one&node=two", ["two"], ["two"]),
         ("who?ack&tag=rack=t&tag=rack=o", [], []),
         ("unknown?ack&node=one", ["one"], []),
         ("unknown?node=one", [], []),
@@ -208,6 +208,6 @@ async def test_of_two_handlers_one_may_answer_and_the_other_fail(one, failing):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("selector", ["dc=dc2", "service=web", "filter=x", "tag=a=b&tag=c"])
+@pytest.mark.parametrize("selector", ["dc=dc2", "service=web", "filter=x", "tag=a=b&tag=all"])
 async def test_a_selector_that_cannot_be_applied_is_refused(one, selector):
     assert (await one.put(f"/v1/agent/query/wipe?{selector}")).status == 400

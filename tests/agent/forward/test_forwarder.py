@@ -58,22 +58,19 @@ async def test_an_event_travels_over_a_server_into_the_other_datacenter(key: byt
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("query", "coalesce"), [("", False), ("&coalesce", True)])
-async def test_a_forwarded_event_spells_out_that_it_is_not_coalesced(
-    query: str, coalesce: bool
-) -> None:
+async def test_a_forwarded_event_is_coalesced_only_on_request(query: str, coalesce: bool) -> None:
     async with server("one", "dc1") as one, server("two", "dc2") as two:
         await join_wan(two, one)
         forwarded = []
 
         def read(call: Call) -> FireOptions:
-            forwarded.append(call.target)
+            forwarded.append(fire_options(call).coalesce)
             return fire_options(call)
 
         with patch("agent.http.api.fire.fire_options", read):
             assert (await one.put(f"/v1/event/fire/x?dc=dc2&serf{query}")).status == 200
 
-    assert forwarded
-    assert all(("coalesce=false" in target) != coalesce for target in forwarded)
+    assert set(forwarded) == {coalesce}
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ WITH_VALUES = (SELECTORS - FLAGS) | {
     "note", "port", "reason", "relay-factor", "request-id", "timeout", "token", "versions", "wait",
 }  # fmt: skip
 """The parameters for which ``false`` is a value like any other, or a malformed one."""
-SPELLED_OUT = {"coalesce", "enable", "serf"}
+SPELLED_OUT = {"enable", "serf"}
 
 
 def names_read(tree, constants):
@@ -141,7 +141,7 @@ async def test_a_read_with_false_flags_is_the_plain_read(store, path, query):
 
 
 @pytest.mark.slow
-async def test_a_server_gets_no_false_flag_since_0_9_8_goes_by_presence(store, monkeypatch):
+async def test_a_false_flag_is_not_forwarded(store, monkeypatch):
     async with running("web", **encrypted(KEY)) as web:
         await join(web, store)
         targets, dispatch = [], store.listener.dispatcher.dispatch

@@ -117,6 +117,6 @@ def test_a_deny_in_a_newer_rule_is_saved_and_obeyed(acl, gossip, token, manageme
     for secret in (created.out.strip(), token, acl("clone", token).out.strip()):
         assert "Permission denied" in gossip("kv", "get", f"-token={secret}", "hidden/a").err
 
-    assert 'leave out "_prefix"' in updated.err
+    assert (created.err, updated.err) == ("", "")
     assert acl("update", f"-rules={rules.replace('_prefix', '')}", token).err == ""
     assert "Permission denied" in gossip("kv", "get", f"-token={token}", "hidden/a").err

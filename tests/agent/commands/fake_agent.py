@@ -18,7 +18,7 @@ def member(name: str, status: int = 1, **tags: str) -> dict[str, Any]:
         "dc": "dc1",
         "segment": "",
         "vsn": "2",
-        "build": "0.1.0:pygossip",
+        "build": "0.1.0:gossip-agent",
     } | tags
     return {
         "Name": name,

@@ -45,7 +45,7 @@ def test_each_release_is_named(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake.members = [
-        member("a", build="0.1.0:pygossip"),
+        member("a", build="0.1.0:gossip-agent"),
         member("b", build="0.9.8:gossip-agent"),
         member("c", build="0.3.0:gossip-agent", role="web"),
         member("d", build="1.8.7:abcdef01"),
@@ -60,9 +60,9 @@ def test_detailed_shows_all_tags_sorted(fake: FakeAgent, gossip: Any) -> None:
     fake.members = [member("a", zone="x"), member("s", role="consul")]
     assert gossip("members", "-detailed").out == (
         "Node  Address         Status  Tags\n"
-        "s     127.0.0.1:8301  alive   build=0.1.0:pygossip,dc=dc1,role=consul,segment=<all>,vsn=2\n"
+        "s     127.0.0.1:8301  alive   build=0.1.0:gossip-agent,dc=dc1,role=consul,segment=<all>,vsn=2\n"
         "a     127.0.0.1:8301  alive   "
-        "build=0.1.0:pygossip,dc=dc1,role=node,segment=<default>,vsn=2,zone=x\n"
+        "build=0.1.0:gossip-agent,dc=dc1,role=node,segment=<default>,vsn=2,zone=x\n"
     )
 
 

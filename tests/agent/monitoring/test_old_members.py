@@ -43,7 +43,7 @@ def test_the_oldest_peer_is_the_newest_release():
     assert released[0] == OLDEST_PEER, "set OLDEST_PEER in agent/version.py"
 
 
-@pytest.mark.parametrize("build", [OLD, "0.9.7-dev:gossip-agent", "0.1.0:pygossip"])
+@pytest.mark.parametrize("build", [OLD, "0.9.7-dev:gossip-agent", "0.2.0:gossip-agent"])
 def test_an_agent_before_the_previous_release_is_too_old(build):
     assert is_too_old(build)
 

@@ -121,7 +121,6 @@ def test_a_node_id_that_its_holder_gave_up_is_free() -> None:
         ("new", False),
         (f"{'9' * 5000}.1.1:rev", False),
         (BUILD, True),
-        ("0.1.0:pygossip", True),  # this agent's earlier revision name
     ],
 )
 def test_duplicate_ids_conflict_only_for_versions_with_unique_ids(build: str, counts: bool) -> None:

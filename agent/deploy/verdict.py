@@ -17,7 +17,6 @@ __all__ = [
     "NEVER_RAN",
     "NO_HANDLER",
     "OUTCOMES",
-    "TOO_OLD",
     "UNHEALTHY",
     "DesiredState",
     "ObservedState",
@@ -31,9 +30,6 @@ NO_HANDLER = "no handler"
 UNHEALTHY = "unhealthy"
 IS_AWAY = "away"
 MISSING = "missing"
-
-TOO_OLD = "its release is too old"
-"""Why a member fails whose report lacks the evidence that a gate needs."""
 
 OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.DOWN}
 """The states that say what became of an event."""
@@ -94,7 +90,7 @@ class ObservedState(NamedTuple):
         observed = cls(**{field: data[key] for field, key in pairs if key in data})
         if all(key in data for key in _JSON_KEYS):
             return observed
-        return observed._replace(unhealthy=f"the agent cannot tell its health, because {TOO_OLD}")
+        return observed._replace(unhealthy="the agent's answer lacks a field about its health")
 
 
 class DesiredState(NamedTuple):

@@ -5,8 +5,8 @@ those checks would put the application into ``?passing`` until the agent's first
 asks the agent to sync now, and waits for the answer. Making the checks critical instead would end
 sessions that do not depend on serfHealth.
 
-The wait always ends. A member that does not know the call passes at once: Consul, Serf, a library
-member, or an agent of 0.9.8. A silent one passes when the call times out, after three seconds.
+The wait always ends. A member that does not know the call passes at once: Consul, Serf or a library
+member. A silent member passes when the call times out, after three seconds.
 """
 
 import asyncio

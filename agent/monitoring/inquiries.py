@@ -158,7 +158,7 @@ def _without_list(report: Report) -> Statement:
         for one in report.critical[:MAX_FAILING]
         if one.id != NODE_CHECK and not one.id.startswith(SERVICE_CHECK)
     )
-    problem = "it sent no list, so it is a library member, or its release is too old"
+    problem = "it sent no list, so it is a library member"
     return Statement(problem, _bounded_checks(checks, with_output=False), len(checks))
 
 

@@ -7,7 +7,7 @@ A name is reserved while its holder is alive, and for `gossip.config.Config.dead
 after it fails. A node ID is reserved while its holder is alive; a duplicate means that a data
 directory was copied.
 
-Older versions and Consul agents admit duplicate names. A pool with such a pair can still be joined,
+Consul agents admit duplicate names. A pool with such a pair can still be joined,
 because the joining agent cannot fix it. The catalog then keeps the first node; see
 `agent.store.writes`.
 """

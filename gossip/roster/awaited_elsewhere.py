@@ -5,7 +5,7 @@ of a new agent asks a few members, the *witnesses*, with `AWAITED_CALL`.
 
 A witness tells only what its own disk says, and its answer counts only while it is alive. So a name
 is never passed on, and cannot outlast the agents that remember it. A witness's list only shrinks:
-once it is empty, that witness is not asked again. Serf, Consul and release 0.9.8 tell nothing.
+once it is empty, that witness is not asked again. Serf and Consul tell nothing.
 """
 
 import asyncio

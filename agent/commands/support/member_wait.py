@@ -1,7 +1,7 @@
 """``gossip members -at-least``: its flags, and the wait for enough members.
 
-The command counts the member list itself. An older agent or Consul would ignore a parameter that
-asks it to count, and its 200 would look like success.
+The command counts the member list itself. Consul would ignore a parameter that asks it to count,
+and its 200 would look like success.
 """
 
 import time

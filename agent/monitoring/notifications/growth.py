@@ -4,8 +4,8 @@ Agents share the `Incident.extent` of each delivered `open`, as one number. Name
 a query. Example: a and b see c and d cut off. a posts, and announces 2. Then e is cut off too, and
 both queue the incident again. b wins the election, posts, and announces 3, so a drops its message.
 
-An agent of 0.9.8 announces no extent. Each agent then assumes that the receiver has what it saw
-itself when it learned of the delivery, and reports only further growth.
+An agent can learn of a delivery without an extent, for example if the other side of a cut has posted.
+The agent then assumes that the receiver has what the agent saw at that time, and reports only further growth.
 """
 
 from agent.monitoring.notifications.election import key_of

@@ -23,7 +23,7 @@ class Datacenter:
 
     def __init__(self, **versions):
         self.versions = {"": "0"} | versions
-        self.is_down = self.is_0_9_8 = False
+        self.is_down = self.refuses_checks = False
         self.requests = []
 
     async def request(self, _dc, _method, target, *, token, **_options):
@@ -32,10 +32,12 @@ class Datacenter:
             raise GossipError("no route")
         if token not in self.versions:
             return Answer(403, b"ACL not found")
+        if self.refuses_checks and "?versions=" in target:
+            return Answer(403, b"Permission denied")
         asked = set(target.partition("=")[2].split(","))
         outdated = ",".join(asked - set(self.versions.values()))
-        added = {} if self.is_0_9_8 else {"version": self.versions[token], "outdated": outdated}
-        return Answer(200, json.dumps({"management": True} | added).encode())
+        body = {"management": True, "version": self.versions[token], "outdated": outdated}
+        return Answer(200, json.dumps(body).encode())
 
 
 def play(story, datacenter, store=lambda: None, **settings):
@@ -152,14 +154,12 @@ def test_other_policies_need_no_checks(policy):
     play(story, east, acl_down_policy=policy)
 
 
-@pytest.mark.parametrize("is_downgrade", [False, True])
-def test_with_a_server_of_0_9_8_only_a_token_in_steady_use_survives(is_downgrade):
+def test_if_the_checks_are_refused_only_a_token_in_steady_use_survives():
     east = Datacenter(steady="7", idle="8")
 
     async def story(passes):
-        east.is_0_9_8 = not is_downgrade
         await passes("idle")
-        east.is_0_9_8 = True
+        east.refuses_checks = True
         del east.versions["idle"]
         for minute in range(0, 50, 5):
             east.is_down = minute >= 15

@@ -171,7 +171,7 @@ async def test_two_leaders_fail_the_health_report(etcd, tmp_path):
             assert all("leads too" in each["Problem"] for each in health.json["Servers"])
 
 
-async def test_release_0_9_1_can_read_the_head_of_a_begun_store(etcd):
+async def test_the_last_release_can_read_the_head_of_a_begun_store(etcd):
     """It calls a head with any other field damaged, which would prevent a downgrade."""
     async with opened(etcd.url()) as store:
         fields = set(json.loads(store.engine.replica.head.encode()))

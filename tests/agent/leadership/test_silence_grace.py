@@ -52,7 +52,7 @@ def test_a_restarted_server_keeps_a_paused_members_session_for_the_grace(machine
 
 
 @pytest.mark.slow
-def test_a_member_that_an_earlier_release_forced_out_meanwhile_gets_no_grace(machines):
+def test_a_member_that_was_forced_out_meanwhile_as_serf_does_it_gets_no_grace(machines):
     machines.pause("db")
     machines.wait(10)
     machines.stop("server")

@@ -260,7 +260,7 @@ async def test_readers_share_one_question_and_a_silent_member_is_not_called_well
         assert len(questions) <= 1
 
 
-async def test_an_older_member_is_explained_by_the_ids_of_its_critical_checks():
+async def test_a_member_that_sends_no_list_is_explained_by_the_ids_of_its_critical_checks():
     async with pair() as (one, two):
         critical = CriticalCheck("_node_maintenance"), CriticalCheck("disk")
         answer_with(two, failing_checks=None, critical=critical)

@@ -1,4 +1,4 @@
-"""Which ends a full table keeps, and how it gets along with the table of release 0.9.7."""
+"""Which ends a full table keeps, and that members still agree on its digest."""
 
 import random
 from itertools import count, islice
@@ -146,42 +146,25 @@ def test_an_old_absence_does_not_hide_that_later_ends_were_dropped():
     assert not member.table.may_lack_ends_after(10)
 
 
-# Beside release 0.9.7
+# The shared digest
 
 
-class ReleasedTable:
-    """The rule of 0.9.7: the lowest end goes, whatever its tags, and the digest covers all."""
+class PlainTable:
+    """A model without old ends: the lowest end goes, whatever its tags, and the digest covers all."""
 
     def __init__(self):
         self.entries = {}
-
-    def __iter__(self):
-        return iter(self.entries.items())
 
     @property
     def shared_digest(self):
         return sum(entry.checksum for entry in self.entries.values())
 
-    def get(self, name):
-        return self.entries.get(name)
-
-    def checksums(self):
-        return ((name, entry.checksum) for name, entry in self)
-
-    def offered_to(self, _known):
-        return iter(self)
-
     def ends(self):
-        return sorted((entry.version.ltime, name) for name, entry in self if not entry.info)
+        return sorted((entry.version.ltime, name) for name, entry in self.entries.items())
 
-    def in_the_way(self, name, entry):
+    def in_the_way(self, name, _entry):
         names = [name for _, name in self.ends()]
-        return None if entry.info or len(names) < ENDS or name in names else names[0]
-
-    def accepts(self, name, entry):
-        if self.get(name) or self.in_the_way(name, entry) is None:
-            return True
-        return (entry.version.ltime, name) > self.ends()[0]
+        return None if len(names) < ENDS or name in names else names[0]
 
     def put(self, name, entry):
         self.entries[name] = entry
@@ -213,15 +196,15 @@ def random_news(dice, ltime):
 @pytest.mark.usefixtures("small")
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
-def test_the_digest_is_that_of_0_9_7_after_the_same_leaves(seed):
-    dice, table, released = random.Random(seed), FailureTable(), ReleasedTable()
+def test_the_digest_covers_only_the_recent_ends(seed):
+    dice, table, model = random.Random(seed), FailureTable(), PlainTable()
     for ltime in range(300):
         name, entry = random_news(dice, ltime)
         if entry.info is None:
             store(table, name, entry)
-            store(released, name, entry)
+            store(model, name, entry)
 
-        assert table.shared_digest == released.shared_digest
+        assert table.shared_digest == model.shared_digest
         assert len(table) <= ENDS + ABSENCES
 
 
@@ -229,9 +212,9 @@ def test_the_digest_is_that_of_0_9_7_after_the_same_leaves(seed):
 @pytest.mark.usefixtures("small")
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(50))
-def test_a_mixed_pool_agrees_on_a_digest_after_missed_late_and_expired_news(seed):
+def test_a_pool_agrees_on_a_digest_after_missed_late_and_expired_news(seed):
     dice = random.Random(seed)
-    tables = [FailureTable(), FailureTable(), ReleasedTable()]
+    tables = [FailureTable() for _ in range(3)]
     times = sorted(range(120), key=lambda ltime: ltime + dice.uniform(0, 12))
     for step, ltime in enumerate(times, 1):
         name, entry = random_news(dice, ltime)

@@ -7,6 +7,7 @@ lazy from collections.abc import Callable, Iterable
 
 from agent.commands.support.base import FORMAT, Command, command_of
 from agent.flags import UsageError
+lazy from agent.commands import COMMANDS
 lazy from agent.commands.support.base import Context
 lazy from agent.flags import Flag
 
@@ -18,8 +19,6 @@ def run(context: Context) -> int:
     if len(context.args) != 1 or context.args[0] not in _SHELLS:
         raise UsageError([f"expects one of {', '.join(_SHELLS)}"])
     (shell,) = context.args
-    from agent.commands import COMMANDS  # noqa: PLC0415 - it loads this module by name
-
     commands = [(name, text, command_of(name)) for name, text in COMMANDS.items()]
     script = _SHELLS[shell](commands)
     if context.json:

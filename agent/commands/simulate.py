@@ -3,6 +3,7 @@
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import FORMAT, Command
 lazy from agent.commands.support.base import Context
+lazy from simulations.__main__ import run_program
 
 __all__ = ["COMMAND", "run_simulation"]
 
@@ -51,8 +52,6 @@ def run_simulation(
 
     Another command passes its own `program` and `usage`, which an invalid option then shows.
     """
-    from simulations.__main__ import run_program  # noqa: PLC0415 - no other command needs it
-
     as_json = context.json and name != "plan"  # a plan is always printed as JSON
     return run_program([name, *(["--json"] if as_json else []), *args], program, usage)
 

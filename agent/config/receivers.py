@@ -2,6 +2,8 @@
 
 import json
 from functools import lru_cache
+lazy import ssl
+lazy import subprocess
 lazy from collections.abc import Iterable
 
 from agent.decode import Body
@@ -10,6 +12,8 @@ from agent.model.receivers import NOT_HTTP, Format, receiver_definition
 from gossip.errors import ConfigError, GossipError
 from gossip.system.extras import install_hint
 lazy from agent.model.receivers import Receiver
+lazy from agent.net.apprise_child import COMMAND, NOT_INSTALLED
+lazy from agent.net.tls import client_context
 lazy from agent.secrets.in_flags import Line
 
 __all__ = ["usable_receiver", "with_further_lines"]
@@ -24,10 +28,6 @@ def usable_receiver(body: Body) -> Receiver:
     if receiver.format is Format.APPRISE:
         _check_with_apprise(receiver.url)
     if receiver.ca_file:
-        import ssl  # noqa: PLC0415 - few receivers need it
-
-        from agent.net.tls import client_context  # noqa: PLC0415 - the same
-
         try:
             client_context(receiver.ca_file)
         except ssl.SSLError:
@@ -64,10 +64,6 @@ def with_further_lines(
 
 @lru_cache(maxsize=4 * MAX_RECEIVERS)  # a reload checks only new URLs
 def _check_with_apprise(url: str) -> None:
-    import subprocess  # noqa: PLC0415 - few receivers need it
-
-    from agent.net.apprise_child import COMMAND, NOT_INSTALLED  # noqa: PLC0415 - the same
-
     job = json.dumps({"url": url}).encode()
     try:
         done = subprocess.run(

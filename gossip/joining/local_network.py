@@ -15,7 +15,7 @@ from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
 lazy from gossip.serf.node import Node
-lazy from gossip.system.discovery.mdns import Link, Responder
+lazy from gossip.system.discovery.mdns import Link, Responder, ask  # `_link` loads it first
 
 __all__ = ["LocalNetwork"]
 
@@ -55,8 +55,6 @@ class LocalNetwork:
         This node is one of them, so that the first member of a pool misses nobody.
         """
         link = await self._update()
-        from gossip.system.discovery.mdns import ask  # noqa: PLC0415 - `_link` has loaded it
-
         found = await in_own_thread(partial(ask, pool, link))
         own = link.ip, self._node.config.port or self._node.membership.own.info.port
         return [join_host_port(*address) for address in (*found, own)]
@@ -90,8 +88,6 @@ class LocalNetwork:
             return link
 
     async def _offer(self, pool: str, link: Link) -> None:
-        from gossip.system.discovery.mdns import Responder  # noqa: PLC0415 - `_link` has loaded it
-
         def is_member() -> bool:
             return pool in self._pools and self._node.state.lifecycle is Lifecycle.ALIVE
 

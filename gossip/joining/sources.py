@@ -68,8 +68,6 @@ class Sources:
 
     def _local_network(self) -> LocalNetwork:
         if self._network is None:
-            from gossip.joining.local_network import LocalNetwork  # noqa: PLC0415 - see above
-
             self._network = LocalNetwork(self._node, self._log)
         return self._network
 

@@ -11,6 +11,7 @@ from hashlib import sha256
 from typing import Final
 lazy from collections.abc import Iterable
 
+lazy from cryptography.exceptions import InvalidTag
 lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from gossip.errors import GossipError, WireError
@@ -131,10 +132,6 @@ class Keyring:
         key = _checked(key)
         if key in self.keys:
             return
-        # Imported here for the reason given in the module's docstring.
-        from cryptography.exceptions import InvalidTag  # noqa: PLC0415
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
-
         self._rejections = (InvalidTag, ValueError, OverflowError)
         self._keys = (*self._keys, (key, AESGCM(key)))
 

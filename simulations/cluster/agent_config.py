@@ -15,6 +15,9 @@ lazy from collections.abc import Iterator
 
 from gossip.errors import ConfigError
 from simulations.plans.steps import PlanError, suggestion
+lazy from agent.config.files import FORMATS, MAX_FILE, DocumentError, read_document
+lazy from agent.config.layers import ALL_KEYS
+lazy from agent.config.parse import parse
 lazy from agent.config.schema import AgentConfig
 
 __all__ = ["ALLOWED", "copy_agent_config", "read_agent_config"]
@@ -46,9 +49,6 @@ _REASONS: Final = {
 
 def read_agent_config(path: Path) -> bytes:
     """Return the file's content. Raise PlanError with a line for each mistake in it."""
-    # These imports load much of the agent, which other plans do not need.
-    from agent.config.files import FORMATS, MAX_FILE, DocumentError, read_document  # noqa: PLC0415
-
     form = path.suffix.lower().removeprefix(".")
     try:
         with path.open("rb") as file:
@@ -73,8 +73,6 @@ def copy_agent_config(path: Path, folder: Path) -> Path:
 
 
 def _refusal(key: str) -> str:
-    from agent.config.layers import ALL_KEYS  # noqa: PLC0415 - see `read_agent_config`
-
     for pattern, reason in _REASONS.items():
         if re.fullmatch(pattern, key):
             return f"remove {key}: {reason}"
@@ -85,8 +83,6 @@ def _refusal(key: str) -> str:
 
 
 def _mistakes_in_values(content: bytes, suffix: str) -> list[str]:
-    from agent.config.parse import parse  # noqa: PLC0415 - see `read_agent_config`
-
     with TemporaryDirectory(prefix="gossip-") as folder:
         file = Path(folder, f"agent{suffix}")
         file.write_bytes(content)

@@ -140,8 +140,6 @@ class LocalCluster:
         return system_obstacle()
 
     def _new_etcd(self) -> EtcdCluster:
-        from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
-
         folder = self.folder.absolute() / f"etcd-{self.datacenter}"
         folder.mkdir(parents=True, exist_ok=True)
         # Use a short link if the path does not fit a socket, or the list in -store.

@@ -9,6 +9,8 @@ import json
 lazy from collections.abc import AsyncIterator, Sequence
 lazy from pathlib import Path
 
+lazy from aiohttp import web
+
 from simulations.cluster.screen import clock
 from simulations.local.agent import HOST
 lazy from simulations.cluster.cluster import LocalCluster
@@ -33,7 +35,6 @@ async def printing_receiver(
     clusters: Sequence[LocalCluster], screen: Screen
 ) -> AsyncIterator[None]:
     """Serve the webhook on loopback, and give it to agents that have the flag above."""
-    from aiohttp import web  # noqa: PLC0415 - it would slow the start
 
     async def receive(request: web.BaseRequest) -> web.Response:
         try:

@@ -65,8 +65,6 @@ class Servers:
         """
         if (size := len(self._ports)) <= 1 or self.wan_ports:
             return
-        from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
-
         etcd = EtcdCluster(folder, size, sockets=places[0][1] is None, places=places[:size])
         for member in etcd.members:
             logs.limit(member.process.log)

@@ -11,6 +11,7 @@ from simulations.cluster.faults import check_datacenters
 from simulations.plans.plan import PlanError
 from simulations.plans.tuning import agent_keys
 lazy from simulations.plans.plan import Plan
+lazy from simulations.virtual_agent import config_from_flags
 
 __all__ = ["check_virtual"]
 
@@ -41,8 +42,6 @@ def check_virtual(plan: Plan) -> None:
 
 def _check_agent_settings(plan: Plan) -> None:
     """Let a server read the settings. It has rules of its own, beyond those of a plan."""
-    from simulations.virtual_agent import config_from_flags  # noqa: PLC0415 - it loads the agent
-
     with TemporaryDirectory(prefix="gossip-") as folder:
         file = Path(folder, "settings.json")
         file.write_text(json.dumps(agent_keys(plan.settings, plan.wan_settings)))

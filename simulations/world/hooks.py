@@ -13,6 +13,7 @@ attribute. `tests/project/test_hooks.py` checks that those exist.
 from contextlib import contextmanager
 from typing import NamedTuple, cast
 lazy from collections.abc import Callable, Iterator
+lazy from unittest.mock import patch
 
 __all__ = ["assign", "call_before", "change_class", "named", "replaced", "unassign"]
 
@@ -61,8 +62,6 @@ def unassign(method: object) -> None:
 @contextmanager
 def replaced(attribute: object, value: object) -> Iterator[None]:
     """Give a `named` attribute another value within the block."""
-    from unittest.mock import patch  # noqa: PLC0415 - commands that only read a plan need none of it
-
     owner, name = _place_of(attribute)
     with patch.object(owner, name, value):
         yield

@@ -18,13 +18,12 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec, spec_from_file_location
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+lazy from collections.abc import Sequence
+lazy from types import ModuleType
 
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from types import ModuleType
-
     # In a wheel, setup.py points this import at a copy that no project's package can hide.
     from simulations.fixture.base import GossipCluster
 

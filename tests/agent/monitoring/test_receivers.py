@@ -323,7 +323,8 @@ async def test_apprise_is_stopped_at_the_deadline(monkeypatch):
 
 def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
     python, *rest = apprise_child.COMMAND
-    monkeypatch.setattr(apprise_child, "COMMAND", (python, "-IS", *rest))  # no installed packages
+    without_packages = (python, "-IS", *rest)
+    monkeypatch.setattr("agent.config.receivers.COMMAND", without_packages)
 
     with pytest.raises(AgentConfigError, match=r"to add the extra notify, .*apprise>="):
         parse(["-dev", "-notify=ntfy://127.0.0.1/not-checked-before"])

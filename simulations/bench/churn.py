@@ -33,10 +33,10 @@ from gossip.wire.serf import JoinIntent, LeaveIntent
 from gossip.wire.user_event import RUN_SIZE, Stamp, stamped
 from simulations.bench.crowd.members import PORT, TAGS, VERSIONS
 from simulations.local.usage import memory
-from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
+from tests.agent.incidents.fleet import Fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import Record
 
 __all__ = ["AGENT", "churning", "main"]
 

@@ -22,7 +22,7 @@ def add_to(commands: Subparsers) -> None:
         commands,
         "planted",
         "test the checkers with planted bugs",
-        "Plant bugs in the core and the agent, one at a time, and verify that the right checker finds each.",
+        "Plant bugs in the protocol, one at a time, and verify that the right checker finds each.",
         """examples:
   python -m simulations planted                              each bug and its violation, in a few minutes
 
@@ -36,14 +36,10 @@ exit status: 1 when a bug was overlooked.
 
 def planted(options: argparse.Namespace) -> int:
     """Look for every planted bug."""
-    from simulations.selftest.deployments.moves.planted import MOVE_BUGS  # noqa: PLC0415 - as below
-    from simulations.selftest.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
-
-    bugs = (*PLANTED, *BUGS, *MOVE_BUGS)
     missed = []
     found = []
-    progress = Progress(len(bugs), "bugs")
-    for bug in bugs:
+    progress = Progress(len(PLANTED), "bugs")
+    for bug in PLANTED:
         seeds, violation = hunt(bug, seeds=options.seeds)
         found.append({"bug": bug.name, "seeds": seeds, "violation": violation.splitlines()[:1]})
         if not seeds:

@@ -13,10 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from agent.version import VERSION
-from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
+from tests.agent.incidents.fleet import Fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import Record
 
 SURVIVORS = "web-1", "web-2"
 NAMES = "db", *SURVIVORS

@@ -12,14 +12,20 @@ from types import ModuleType
 
 import pytest
 
-from simulations.selftest.deployments.moves.planted import MOVE_BUGS
-from simulations.selftest.deployments.mutants import MUTANTS
-from simulations.selftest.deployments.planted import BUGS
 from simulations.selftest.planted import PLANTED
 from simulations.selftest.planted.hunt import planted
 from tests import ROOT
+from tests.agent.deployments.moves.planted import MOVE_BUGS
+from tests.agent.deployments.mutants import MUTANTS
+from tests.agent.deployments.planted import BUGS
 
-SIMULATORS = ("simulations", "tests/agent/datacenters", "tests/agent/restarts")
+SIMULATORS = (
+    "simulations",
+    "tests/agent/datacenters",
+    "tests/agent/deployments",
+    "tests/agent/incidents",
+    "tests/agent/restarts",
+)
 DOTTED = re.compile(r'"((?:gossip|agent)(?:\.\w+)+)"')
 FILES = {"agent.hcl", "agent.json", "agent.lock"}
 DOTTED_METHODS = {
@@ -47,10 +53,10 @@ NAMESAKES = {
     ("simulations.plans.plan", "nodes"),
     ("simulations.plans.steps", "timeout"),
     ("simulations.selftest.consistency.nemesis", "loss"),
-    ("simulations.selftest.deployments.planted", "is_critical"),
-    ("simulations.selftest.incidents.disks", "write"),
     ("simulations.toplevel.gossip_agent_path", "find_spec"),
     ("simulations.virtual.threads", "queue"),
+    ("tests.agent.deployments.planted", "is_critical"),
+    ("tests.agent.incidents.disks", "write"),
 }
 """Attributes of Python, pytest and the simulators, whose names also occur in the product."""
 SET_COMPUTED_NAMES = {

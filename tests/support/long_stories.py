@@ -4,13 +4,13 @@ import asyncio
 import json
 from contextlib import contextmanager
 
-from simulations.selftest.deployments.history import Flags, Machine
-from simulations.selftest.deployments.machines import Days
-from simulations.selftest.deployments.people import AwaitCommands
-from simulations.selftest.deployments.stage import Stage
-from simulations.selftest.deployments.story import new_fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import REAPED_AFTER, Record
+from tests.agent.deployments.history import Flags, Machine
+from tests.agent.deployments.machines import Days
+from tests.agent.deployments.people import AwaitCommands
+from tests.agent.deployments.stage import Stage
+from tests.agent.deployments.story import new_fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import REAPED_AFTER, Record
 
 
 @contextmanager

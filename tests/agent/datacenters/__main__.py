@@ -9,7 +9,9 @@ from collections import Counter
 from dataclasses import replace
 lazy from collections.abc import Sequence
 
-from simulations.selftest.search import (
+from tests.agent.datacenters.stage import play
+from tests.agent.datacenters.story import FEATURES, Step, Story, draw
+from tests.agent.search import (
     Outcome,
     Search,
     add_features,
@@ -17,8 +19,6 @@ from simulations.selftest.search import (
     parse,
     print_situations,
 )
-from tests.agent.datacenters.stage import play
-from tests.agent.datacenters.story import FEATURES, Step, Story, draw
 
 
 class _Datacenters(Search[Story, Step, Counter[str]]):

@@ -9,7 +9,7 @@ from math import inf
 from typing import Any
 lazy from collections.abc import Callable, Collection, Mapping, Sequence
 
-lazy from simulations.selftest.incidents.record import Message, Record
+lazy from tests.agent.incidents.record import Message, Record
 
 __all__ = ["Attempt", "Event", "Judge"]
 

@@ -20,11 +20,11 @@ from agent.commands.rotation import rotate
 from agent.commands.support.base import CommandError
 from agent.commands.support.client import ApiError, Client, Response, refusal
 from agent.config.blocks import WAN_TUNING, GossipTuning, Ports
-from simulations.selftest.deployments.story import new_fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import DAY, Record
-lazy from simulations.selftest.incidents.fleet import Fleet
+from tests.agent.deployments.story import new_fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import DAY, Record
 lazy from tests.agent.datacenters.story import Story
+lazy from tests.agent.incidents.fleet import Fleet
 
 __all__ = ["Sites", "new_sites"]
 

@@ -6,8 +6,8 @@ A machine that misses a rotation of the key, and then gets the new key, counts a
 import pytest
 
 from agent.deploy.last_runs import DRIFTED_BY_MOVE
-from simulations.selftest.deployments.machines import FailOnce
-from simulations.selftest.deployments.people import Retag, Rotate, SetHandler
+from tests.agent.deployments.machines import FailOnce
+from tests.agent.deployments.people import Retag, Rotate, SetHandler
 from tests.support.long_stories import long_story
 
 pytestmark = pytest.mark.slow

@@ -9,10 +9,10 @@ import pytest
 from agent.monitoring.incidents.grouping import Grouping
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Tcp
-from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
+from tests.agent.incidents.fleet import Fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import Record
 from tests.support.agents import agent_config, eventually
 from tests.support.forwarding import join_wan, server
 from tests.support.invented import invented

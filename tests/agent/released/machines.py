@@ -18,10 +18,10 @@ from agent.cli import main
 from agent.commands.support.client import Client, Response, refusal
 from agent.config.blocks import GossipTuning, Ports
 from simulations.local.agent import STATUS
-from simulations.selftest.deployments.story import new_fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
 from tests.agent.datacenters.sites import Sites
+from tests.agent.deployments.story import new_fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import Record
 
 SERVER = {"server": True, "bootstrap": True, "ports": Ports(serf_wan=8302, server=8300)}
 WEB = {"tags": {"app": "web"}, "event_handlers": ("latest:deploy=true",)}

@@ -23,7 +23,7 @@ lazy from collections.abc import Callable
 
 from simulations.local.power_disk import check_power_disks, private_mounts
 from simulations.peers.find import PeerMissingError
-from simulations.selftest.deployments.story import play
+from tests.agent.deployments.story import play
 from tests.agent.restarts.cycles import run_cycles
 from tests.agent.restarts.feed import kill_agent
 from tests.agent.restarts.handlers import disturb_handlers

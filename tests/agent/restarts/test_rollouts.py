@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from simulations.selftest.deployments.story import play
+from tests.agent.deployments.story import play
 from tests.agent.restarts.history import Fault, Run
 from tests.agent.restarts.rollouts.record import (
     ON_PROCESSES,

@@ -2,10 +2,10 @@ import asyncio
 
 import pytest
 
-from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
+from tests.agent.incidents.fleet import Fleet
+from tests.agent.incidents.plan import Plan
+from tests.agent.incidents.record import Record
 from tests.agent.monitoring.incidents.checked_pool import DELAY, Pool
 
 

@@ -10,7 +10,7 @@ from agent.monitoring.incidents.listing import listed
 from agent.monitoring.listed_servers import ListedServer, Standing, leaderless_texts, redacted
 from agent.monitoring.outages import Outages
 from agent.monitoring.survey import Report
-from simulations.selftest.incidents.fleet import EXPECT_BACK
+from tests.agent.incidents.fleet import EXPECT_BACK
 from tests.agent.monitoring.incidents.test_quick_returns import TOLD, messages, stop_server
 
 EXPECTED = r"The server a is expected back by \d\d:\d\d UTC: wait for it\."

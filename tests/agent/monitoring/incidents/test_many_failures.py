@@ -6,8 +6,8 @@ import pytest
 
 from agent.monitoring.notifications.outbox import MAX_WAITING
 from gossip.swim.evidence import Tcp
-from simulations.selftest.incidents.fleet import RECEIVER
-from simulations.selftest.incidents.record import DAY
+from tests.agent.incidents.fleet import RECEIVER
+from tests.agent.incidents.record import DAY
 from tests.support.invented import Invented
 
 pytestmark = pytest.mark.slow

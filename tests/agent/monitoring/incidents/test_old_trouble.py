@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from simulations.selftest.incidents.fleet import EXPECT_BACK
-from simulations.selftest.incidents.record import DAY
+from tests.agent.incidents.fleet import EXPECT_BACK
+from tests.agent.incidents.record import DAY
 from tests.agent.monitoring.incidents.test_planned_outages import two_sites
 
 pytestmark = pytest.mark.slow

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.monitoring.incidents.missing import CATCH_UP, TOGETHER
-from simulations.selftest.incidents.fleet import EXPECT_BACK
+from tests.agent.incidents.fleet import EXPECT_BACK
 
 TOLD = 45
 """Seconds after a wake by which its messages have come."""

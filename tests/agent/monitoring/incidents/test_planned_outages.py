@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.config.blocks import Ports
-from simulations.selftest.incidents.fleet import EXPECT_BACK
+from tests.agent.incidents.fleet import EXPECT_BACK
 from tests.agent.monitoring.incidents.test_quick_returns import messages, stop_server
 
 pytestmark = pytest.mark.slow

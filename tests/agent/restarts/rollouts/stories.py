@@ -1,15 +1,15 @@
 """The rounds that need no real signal, as stories in virtual time.
 
-They are stories of `simulations.selftest.deployments`.
+They are stories of `tests.agent.deployments`.
 """
 
 from dataclasses import replace
 from random import Random
 
-from simulations.selftest.deployments.machines import Start, Stop, Wait
-from simulations.selftest.deployments.people import AwaitRun, Deploy, KillCommands, Resume
-from simulations.selftest.deployments.story import Step, Story
-from simulations.selftest.deployments.versions import BROKEN
+from tests.agent.deployments.machines import Start, Stop, Wait
+from tests.agent.deployments.people import AwaitRun, Deploy, KillCommands, Resume
+from tests.agent.deployments.story import Step, Story
+from tests.agent.deployments.versions import BROKEN
 from tests.agent.restarts.rollouts.record import Kind
 
 __all__ = ["story_of"]

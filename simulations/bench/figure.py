@@ -82,5 +82,3 @@ class Figure(Group):
     measure: "Callable[[Lab, str], Awaitable[Samples]]"
     machines: bool = False
     """Whether it needs a network namespace for each agent. It then runs only on request."""
-    together: bool = False
-    """Whether all systems run at the same time, so that a busy machine slows them equally."""

@@ -1,4 +1,4 @@
-"""The benchmark environment: new pools of one or two kinds of agent, and traffic counters."""
+"""The benchmark environment: new pools of agents, and traffic counters."""
 
 import asyncio
 import contextlib
@@ -79,15 +79,12 @@ class Lab:
         *,
         size: int | None = None,
         joined: bool = True,
-        beside: str = "",
         machines: bool = False,
-        prefix: str = "",
     ) -> AsyncIterator[Pool]:
         """Start agents of kind `system`. If `joined`, join them and let the pool settle.
 
-        `size` overrides the lab's size. If `beside` is given, odd-numbered agents are of that kind.
+        `size` overrides the lab's size.
         With `machines`, each Serf agent or `AgentParticipant` gets a network namespace of its own.
-        Names begin with `prefix`, or else with the kind.
         """
         participants: list[Participant] = []
         with (
@@ -97,10 +94,9 @@ class Lab:
         ):
             try:
                 for number in range(1, (size or self.size) + 1):
-                    kind = beside if beside and number % 2 else system
-                    name = f"{prefix or kind}-{number}"
+                    name = f"{system}-{number}"
                     machine = await self._machine(stack) if machines else None
-                    participant = self._participant(kind, name, ports, Path(folder), machine)
+                    participant = self._participant(system, name, ports, Path(folder), machine)
                     participants.append(participant)
                     if self.traffic:
                         self.traffic.add_port(participant.gossip[1])

@@ -58,10 +58,6 @@ class Participant(ABC):
     async def fire(self, name: str, payload: bytes) -> None:
         """Broadcast a user event; the request is on its way before the first suspension."""
 
-    @abstractmethod
-    async def leave(self) -> None:
-        """Leave gracefully; returns when the request is answered or the process ends."""
-
     async def close(self) -> None:
         """End the process."""
         await self.process.close()
@@ -119,13 +115,6 @@ class SerfParticipant(Participant):
             await asyncio.wait_for(complete.wait(), within)
         return complete.is_set()
 
-    async def queued(self, queue: str) -> int:
-        """How many broadcasts wait in its ``event``, ``intent`` or ``query`` queue."""
-        return int((await self._agent.rpc.stats())["serf"][f"{queue}_queue"])
-
-    async def leave(self) -> None:
-        await self._agent.rpc.leave()
-
     async def close(self) -> None:
         await self._agent.close()
 
@@ -168,9 +157,6 @@ class HttpParticipant(Participant):
                     await asyncio.sleep(RETRY_AFTER)
                 else:
                     return
-
-    async def leave(self) -> None:
-        await self._agent.call("PUT", "/v1/agent/leave")
 
 
 class AgentParticipant(HttpParticipant):
@@ -329,9 +315,6 @@ class NodeParticipant(Participant):
 
     async def fire(self, name: str, payload: bytes) -> None:
         self.process.send(f"fire {name} {payload.hex()}")
-
-    async def leave(self) -> None:
-        await self._command("leave", 15)
 
 
 SYSTEMS: dict[str, Callable[[str, Ports, Path], Participant]] = {

@@ -33,17 +33,13 @@ EXAMPLES = """examples:
   python -m simulations.bench.peers -figures start,idle -systems serf,consul,agent
   python -m simulations.bench.peers -figures power,cut -systems serf,agent
   python -m simulations.bench.peers -figures event -systems release,agent
-  python -m simulations.bench.peers -small                           30 agents as users run them
-  python -m simulations.bench.peers -small -systems release,agent -rounds 1
-  python -m simulations.bench.peers -figures healthy -systems release,agent
   python -m simulations.bench.peers -n 10 -format json > result.json
 
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
 two cores the machine is measured, not the protocol.
 """
-ON_REQUEST = ("small", "healthy", "stalled")
-"""Figures that are meant to be compared with a release, or that mostly wait."""
-SMALL = "-figures small -n 30 -systems serf,release,agent -loop asyncio -seconds 10 -rounds 2"
+ON_REQUEST = ("stalled",)
+"""Figures that mostly wait."""
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
@@ -54,12 +50,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument(
-        "-small", "--small", action="store_true", help=f"{SMALL}; other options override these"
-    )
-    given = sys.argv[1:] if arguments is None else arguments
-    preset = SMALL.split() if {"-small", "--small"} & set(given) else []
-    return parse_with(parser, FIGURES, [*preset, *given])
+    return parse_with(parser, FIGURES, arguments)
 
 
 def parse_with(
@@ -174,13 +165,9 @@ async def compare(
             for name in options.figures:
                 order = options.systems if turn % 2 == 0 else options.systems[::-1]
                 turn += 1
-                batches = [order] if figures[name].together else [[system] for system in order]
-                for systems in batches:
-                    to_stderr(f"round {number} of {options.rounds}: {name}: {', '.join(systems)}")
-                    measuring = (figures[name].measure(lab, system) for system in systems)
-                    results = await asyncio.gather(*measuring)
-                    for system, samples in zip(systems, results, strict=True):
-                        report.add(name, system, samples)
+                for system in order:
+                    to_stderr(f"round {number} of {options.rounds}: {name}: {system}")
+                    report.add(name, system, await figures[name].measure(lab, system))
         if traffic is not None and (lost := traffic.read().lost):
             to_stderr(
                 f"the packet counter missed {lost} packets: packet figures are lower bounds\n"

@@ -1,17 +1,10 @@
 """Measure the CPU time and memory of other processes on Linux."""
 
-import contextlib
-import os
-import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-lazy from collections.abc import Iterator
 
-__all__ = ["Memory", "cpu_seconds", "memory", "python_compiled"]
-
-
-_BYTECODE = ("PYTHONPYCACHEPREFIX", "PYTHONDONTWRITEBYTECODE")
+__all__ = ["Memory", "cpu_seconds", "memory"]
 
 
 def cpu_seconds(pid: int) -> float:
@@ -37,23 +30,3 @@ def memory(pid: int) -> Memory:
         name, _, rest = line.partition(":")
         fields[name] = int(rest.split()[0]) * 1024
     return Memory(fields["Rss"], fields["Pss"])
-
-
-@contextlib.contextmanager
-def python_compiled() -> Iterator[None]:
-    """Let Python processes started in this block cache bytecode, as an installed package does.
-
-    Otherwise, with PYTHONDONTWRITEBYTECODE or read-only sources, measurements would include
-    compiling every module.
-    """
-    before = {name: os.environ.get(name) for name in _BYTECODE}
-    with tempfile.TemporaryDirectory(prefix="gossip-bytecode-") as folder:
-        os.environ.update(dict(zip(_BYTECODE, (folder, ""), strict=True)))
-        try:
-            yield
-        finally:
-            for name, value in before.items():
-                if value is None:
-                    del os.environ[name]
-                else:
-                    os.environ[name] = value

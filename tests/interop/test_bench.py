@@ -39,18 +39,14 @@ async def compare(*arguments: str) -> dict[str, Any]:
     return {name: row["median"] for name, row in (await run("peers", *arguments)).items()}
 
 
-async def test_a_genuine_pool_starts_joins_and_is_left_within_serfs_known_bounds(
+async def test_a_genuine_pool_starts_and_joins_within_serfs_known_bounds(
     genuine_serf: str,
 ) -> None:
-    medians = await compare(
-        "-n", "4", "-systems", "serf", "-figures", "start,join,leave", "-trials", "1"
-    )
+    medians = await compare("-n", "4", "-systems", "serf", "-figures", "start,join", "-trials", "1")
 
     assert 0 < medians["start.start"]["serf"] < 5
     assert medians["join.holes"]["serf"] == 0
     assert 0 < medians["join.complete"]["serf"] < 5
-    assert 0 < medians["leave.known"]["serf"] < 5
-    assert medians["leave.ended"]["serf"] >= 1  # its leave propagates for a second
 
 
 async def test_consuls_http_is_measured_beside_ours_and_goals_are_judged(

@@ -7,13 +7,14 @@ import tempfile
 import time
 from dataclasses import replace
 from functools import partial
+lazy from collections.abc import Sequence
 
 from aiohttp import web
 
+from simulations.bench.delivery.speed import RATE
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures import idle, start
 from simulations.bench.figures.event import WITHIN
-from simulations.bench.figures.watch import LISTED, RATE, cores_to_fire
 from simulations.bench.load import connected, encode, load
 from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE, HttpParticipant
@@ -25,6 +26,8 @@ lazy from simulations.bench.participant import Participant
 CONNECTIONS = 8
 FIRES_PER_SECOND = 1500
 """Events that the figure `FIRE` fires for each second of the window."""
+LISTED = 256
+"""The number of events in a full ``/v1/event/list``."""
 RING_FULL = 520
 """Events that fill Serf's ring of 512 Lamport times."""
 LARGE = b"x" * 380
@@ -138,9 +141,18 @@ async def _watch(lab: Lab, system: str) -> Samples:
         async with server, watching.pool(system) as pool:
             await _fire_many(pool.agents[0], LISTED, lab.payload)
             await pool.quiet(min(2.0, lab.seconds), "the lists fill")
-            cores = await cores_to_fire(pool.agents, count, lab.payload)
+            cores = await _cores_to_fire(pool.agents, count, lab.payload)
             await pool.until(lambda: handled >= count * lab.size, WITHIN)
     return {"cores": [cores], "handled": [100 * handled / count / lab.size]}
+
+
+async def _cores_to_fire(agents: Sequence[Participant], events: int, payload: bytes) -> float:
+    """Fire at the first agent. Return the CPU seconds of all agents per `RATE` events."""
+    started, before = time.monotonic(), sum(cpu_seconds(agent.process.pid) for agent in agents)
+    for number in range(1, events + 1):
+        await agents[0].fire("watched", payload)
+        await asyncio.sleep(started + number / RATE - time.monotonic())
+    return (sum(cpu_seconds(agent.process.pid) for agent in agents) - before) * RATE / events
 
 
 async def _memory(log_size: int, lab: Lab, system: str) -> Samples:

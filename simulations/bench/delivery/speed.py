@@ -12,21 +12,24 @@ import socket
 import time
 from dataclasses import replace
 from functools import partial
+lazy from collections.abc import Sequence
 
 from gossip.wire.keyring import NONCE_SIZE, Keyring
 from gossip.wire.messages import Ping
 from gossip.wire.packet import PacketCodec
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.event import WITHIN
-from simulations.bench.figures.rate import delays_of
-from simulations.bench.figures.watch import RATE
 from simulations.bench.lab import SETTLE, share
 from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE
 from simulations.cluster.network.nftables import Rule, replace_rules
-lazy from simulations.bench.lab import Lab
+lazy from simulations.bench.lab import Lab, Pool
 lazy from simulations.bench.participant import Participant
 
+RATE = 50
+"""Events per second in a steady stream."""
+DRAIN = 6.0
+"""Seconds to wait for the last events of a stream."""
 APART = 0.4
 """Seconds between single events."""
 REST = 2.0
@@ -63,7 +66,7 @@ async def _loss(percent: int, lab: Lab, system: str) -> Samples:
                 name = f"ev{number:07}"
                 fired[name] = time.monotonic()
                 await sender.fire(name, lab.payload)
-            delays = await delays_of(pool, fired, others)
+            delays = await _delays_of(pool, fired, others)
         finally:
             replace_rules([], local=True)
     return {
@@ -71,6 +74,22 @@ async def _loss(percent: int, lab: Lab, system: str) -> Samples:
         "disordered": [sum(map(_disordered, others))],
         "p99": [1000 * share(delays, 0.99)],
     }
+
+
+async def _delays_of(
+    pool: Pool, fired: dict[str, float], observers: Sequence[Participant]
+) -> list[float]:
+    """Return the sorted delivery delays in seconds, with infinity for missing deliveries."""
+
+    def arrived() -> bool:
+        return all(fired.keys() <= agent.news.first(Kind.EVENT).keys() for agent in observers)
+
+    await pool.until(arrived, DRAIN)
+    return sorted(
+        agent.news.first(Kind.EVENT).get(name, math.inf) - at
+        for agent in observers
+        for name, at in fired.items()
+    )
 
 
 def _disordered(agent: Participant) -> int:

@@ -3,32 +3,23 @@
 A figure must not know how its samples are reported.
 """
 
-from simulations.bench.figures import (
-    burst,
-    detect,
-    event,
-    healthy,
-    idle,
-    join,
-    leave,
-    mixed,
-    outage,
-    pause,
-    rate,
-    restart,
-    small,
-    stalled,
-    start,
-    watch,
-)
+from simulations.bench.figures import burst, detect, event, idle, join, outage, stalled, start
 lazy from simulations.bench.figure import Figure
 
 __all__ = ["FIGURES"]
 
 FIGURES: dict[str, Figure] = {
-    module.FIGURE.name: module.FIGURE
-    for module in (
-        start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
-        healthy, stalled,
+    figure.name: figure
+    for figure in (
+        start.FIGURE,
+        idle.FIGURE,
+        join.FIGURE,
+        event.FIGURE,
+        burst.FIGURE,
+        detect.FIGURE,
+        stalled.FIGURE,
+        outage.POWER,
+        outage.BLACKOUT,
+        outage.CUT,
     )
-} | {figure.name: figure for figure in (outage.POWER, outage.BLACKOUT, outage.CUT)}  # fmt: skip
+}

@@ -29,7 +29,7 @@ async def test_nodes_join_hear_an_event_and_see_one_leave() -> None:
             heard(pool.reported, Kind.EVENT, "deploy", pool.agents), FIGURES_NEED
         )
 
-        await three.leave()
+        three.process.send("leave")
         assert await pool.until(
             heard(pool.reported, Kind.LEFT, three.name, [one, two]), FIGURES_NEED
         )

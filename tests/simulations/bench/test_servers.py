@@ -2,7 +2,6 @@
 
 import pytest
 
-from simulations.bench import floors
 from simulations.bench.comparison import FORMATS
 from simulations.bench.report import Report
 from simulations.bench.servers import GROUPS, compare, parse
@@ -31,15 +30,6 @@ async def test_consul_replaces_its_leader_and_has_no_etcd_to_kill():
     found = await medians("consul", "-cases", "kill-leader,kill-etcd", "-raft-multiplier", "1")
 
     assert set(found) == {("kill-leader", "gap"), ("kill-leader", "election")}
-
-
-@pytest.mark.system
-async def test_the_floors_of_aiohttp_and_etcd_are_measured():
-    require("etcd")
-    rows = await floors.measure(2)
-
-    assert [float(row.split("|")[3]) >= 0 for row in rows[2:]] == [True] * 4
-    assert all(float(row.split("|")[3]) > 0 for row in rows[2:4])
 
 
 def test_markdown_has_a_row_per_measured_case_with_misses_in_bold():

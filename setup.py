@@ -7,6 +7,7 @@ The wheel also gets the manual's examples, for ``gossip simulate examples``,
 and its systemd unit and rules, for ``gossip init``.
 A project's own ``simulations`` hides ours from type checkers, so the modules that define the
 fixture's type are also copied into ``pytest_gossip_agent``.
+Files that an earlier build has left in ``build/`` stay out of the wheel.
 An editable install does not run this step.
 """
 
@@ -42,8 +43,18 @@ TYPES_PACKAGE = "pytest_gossip_agent._types"
 class InstallPrivately(install_lib):
     """Arranges the files of a wheel."""
 
+    def install(self) -> list[str]:
+        """Copy only the files of this build. The folder build/ also keeps those of earlier builds."""
+        copies = []
+        for built in self.get_inputs():
+            copy = Path(self.install_dir, Path(built).relative_to(self.build_dir))
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            self.copy_file(built, str(copy))
+            copies.append(str(copy))
+        return copies
+
     def run(self) -> None:
-        """Move the packages only after the build: build/ may hold those of an earlier release."""
+        """Copy the built files, and then move two packages into the private folder."""
         super().run()
         site = Path(self.install_dir)
         (site / PRIVATE).mkdir()

@@ -11,7 +11,7 @@ __all__ = ["build"]
 
 _SIMULATIONS = Path(__file__).parents[1]
 _NOT_IN_A_RUN = {"bench", "examples", "selftest", "toplevel"}
-"""Folders that no run uses. Only a wheel has the second, and only a checkout the last."""
+"""Folders that no run uses. Only a wheel has ``examples``, and only a checkout ``bench`` and ``toplevel``."""
 
 
 @cache

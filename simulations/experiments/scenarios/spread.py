@@ -175,7 +175,7 @@ SCENARIO = Scenario(
         "told once. Eager dissemination sends at once, so a round costs a latency instead of a "
         "tick, and f is the number of neighbors, or in a small pool three quarters of all copies. "
         "The simulated nodes take no time to handle a packet; on real machines that, and not the "
-        "network, bounds it (`python -m simulations.bench.peers` measures processes)."
+        "network, bounds it. docs/reference/performance.md has the times of real processes."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[5, 20], eager=[True, False])),

@@ -14,7 +14,6 @@ _FOR_USERS = {
     "compare": ("kill-and-pause", "Run a plan in both ways, and compare the results."),
     "sweep": ("kill-and-pause --vary nodes=10,20", "Run a plan over values and seeds, with plots."),
     "examples": ("", "Copy the manual's example plans and programs into a new directory."),
-    "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
 }
 _EXPERIMENTS = {
     "simulate": ("--tiny", "Write one report on a large pool, slow members and real processes."),
@@ -23,14 +22,15 @@ _EXPERIMENTS = {
     "scale": ("--nodes 1000", "Measure the speed and memory of a large simulated pool."),
     "model": ("--members 100000", "Estimate the behaviour of a pool too large to simulate."),
 }
-_OWN_CHECKS = {
+_SELF_TESTS = {
+    "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
     "campaign": ("--seeds 4", "Check the invariants of many pools under random faults."),
     "plan": ("17", "Print the faults of a campaign's seed as a plan."),
-    "planted": ("", "Test the checkers with planted bugs."),
+    "planted": ("", "Test the protocol's checkers with planted bugs."),
     "fuzz": ("--inputs 10000", "Fuzz the decoders of packets, streams and files."),
     "consistency": ("--duration 5m", "Check three servers on etcd under faults."),
 }
-_EXAMPLES = _FOR_USERS | _EXPERIMENTS | _OWN_CHECKS
+_EXAMPLES = _FOR_USERS | _EXPERIMENTS | _SELF_TESTS
 """Arguments and a summary of each subcommand, so that help and completion load no simulator."""
 
 
@@ -74,7 +74,7 @@ COMMAND = Command(
     examples=_examples(_FOR_USERS),
     more_examples={
         "Experiments on the protocol": _examples(_EXPERIMENTS),
-        "Checks of gossip-agent itself": _examples(_OWN_CHECKS),
+        "Replays and self-tests": _examples(_SELF_TESTS),
     },
     run=run,
     flags_first=True,

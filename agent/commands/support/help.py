@@ -61,14 +61,14 @@ def _examples(examples: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def _more_subcommands(command: Command) -> Iterator[str]:
-    """List the subcommands that few users need under their headings, each with its summary."""
+    """Name the subcommands that few users need, in one line for each group."""
+    lines = []
     for heading, examples in command.more_examples.items():
-        summaries = {
-            line.removeprefix(f"gossip {command.name} ").split()[0]: text for line, text in examples
-        }
-        width = max(map(len, summaries))
-        yield heading
-        yield "\n".join(f"  {name:{width}}  {text}" for name, text in summaries.items())
+        names = [line.removeprefix(f"gossip {command.name} ").split()[0] for line, _ in examples]
+        lines.append(wrap(f"{heading}: {', '.join(names)}", "  "))
+    if lines:
+        yield "More subcommands"
+        yield "\n".join(lines)
 
 
 def _own_flags(command: Command) -> Iterator[str]:

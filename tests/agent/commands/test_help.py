@@ -123,13 +123,12 @@ def test_the_examples_of_the_topic_have_only_flags_that_exist(gossip: Any) -> No
         assert parse_flags(command_of(name).flags, arguments.split()).errors == []
 
 
-def test_simulate_shows_what_users_do_and_gives_the_rest_a_line_each(gossip: Any) -> None:
+def test_simulate_shows_what_users_do_and_names_the_rest_in_two_lines(gossip: Any) -> None:
     found = sections(gossip("simulate", "-h").out)
 
     shown = re.findall(r"\$ gossip simulate (\w+)", found["Examples"])
-    assert shown == ["agents", "cluster", "run", "compare", "sweep", "examples", "replay"]
-    for heading, names in {
-        "Experiments on the protocol": ["simulate", "scenarios", "scenario", "scale", "model"],
-        "Checks of gossip-agent itself": ["campaign", "plan", "planted", "fuzz", "consistency"],
-    }.items():
-        assert re.findall(r"(?m)^  (\w+)  +\w.*\.$", found[heading]) == names
+    assert shown == ["agents", "cluster", "run", "compare", "sweep", "examples"]
+    assert found["More subcommands"].strip("\n").splitlines() == [
+        "  Experiments on the protocol: simulate, scenarios, scenario, scale, model",
+        "  Replays and self-tests: replay, campaign, plan, planted, fuzz, consistency",
+    ]

@@ -10,11 +10,10 @@ Unlike Serf, we reject implausible coordinates. A single one would displace this
 every node that probes it.
 """
 
-from math import dist, inf, isfinite
+from math import dist, fsum, inf, isfinite
 from typing import Final
 lazy from random import Random
 
-from gossip.swim.runtime.floats import plain_sum
 from gossip.wire.coordinate import Coordinate
 
 __all__ = [
@@ -143,7 +142,7 @@ class CoordinateClient:
         # The adjustment is our half of the residual, averaged over the window.
         self._samples[self._next_sample] = rtt - (dist(vec, other.vec) + height + other.height)
         self._next_sample = (self._next_sample + 1) % _WINDOW
-        return Coordinate(vec, error, plain_sum(self._samples) / (2 * _WINDOW), height)
+        return Coordinate(vec, error, fsum(self._samples) / (2 * _WINDOW), height)
 
     def _pushed(
         self, one: Coordinate, other: Coordinate, apart: float, force: float

@@ -72,7 +72,7 @@ def test_an_ignored_rpc_address_gets_a_warning_unless_the_agent_is_named(fake, g
     assert gossip(*command).err == ""
     monkeypatch.delenv("CONSUL_HTTP_ADDR")
     monkeypatch.setattr(
-        "agent.commands.support.service_socket.default_address", lambda **_: (fake.address, "")
+        "agent.commands.support.base.default_address", lambda **_: (fake.address, "")
     )
 
     code, _, err = gossip(*command)

@@ -14,7 +14,7 @@ FORBIDDEN = {"asyncio", "socket", "threading", "time", "os", "random", "secrets"
 def imports(path: Path) -> list[tuple[str, bool]]:
     """Modules that a file imports, and whether it does so when it is itself imported."""
     tree = ast.parse(path.read_text())
-    top = set(map(id, tree.body))
+    top = {id(node) for node in tree.body if not getattr(node, "is_lazy", False)}
     found = []
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):

@@ -17,7 +17,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, searches, simulations, outside, rest] # together, all that .ci/run does
+        # The first four are all that .ci/run does. The others run nightly and on request.
+        part: [quick, simulations, outside, rest, searches gossip, searches agent, searches rest]
+        commit:
+          - ${{ github.event_name == 'push' || github.event_name == 'pull_request' }}
+        exclude:
+          - { commit: true, part: searches gossip }
+          - { commit: true, part: searches agent }
+          - { commit: true, part: searches rest }
     runs-on: ubuntu-latest
     timeout-minutes: ${{ github.event_name == 'schedule' && 300 || 60 }}
     container:

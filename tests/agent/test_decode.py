@@ -129,13 +129,11 @@ def read_or_refused(read: Callable[[], Any]) -> None:
         read()
 
 
-@pytest.mark.slow
 @given(st.binary(max_size=200) | JSON.map(lambda value: json.dumps(value).encode()))
 def test_arbitrary_bytes_are_parsed_or_rejected(data: bytes) -> None:
     read_or_refused(lambda: Body.parse(data))
 
 
-@pytest.mark.slow
 @given(JSON, st.sampled_from(sorted(GETTERS)))
 def test_any_value_is_rejected_or_decoded_to_storable_text(value: Any, getter: str) -> None:
     found: list[Any] = []

@@ -83,13 +83,11 @@ def test_a_duration_outside_gos_range_is_not_formatted(seconds: float) -> None:
         format_duration(seconds)
 
 
-@pytest.mark.slow
 @given(st.integers(-(2**53), 2**53))
 def test_durations_round_trip_to_the_nanosecond(ns: int) -> None:
     assert round(parse_duration(format_duration(ns / 1e9)) * 1e9) == pytest.approx(ns, abs=1)
 
 
-@pytest.mark.slow
 @given(st.text(max_size=40))
 def test_any_text_is_a_duration_or_a_value_error(text: str) -> None:
     try:
@@ -99,7 +97,6 @@ def test_any_text_is_a_duration_or_a_value_error(text: str) -> None:
     assert isinstance(seconds, float)
 
 
-@pytest.mark.slow
 @given(st.text(alphabet="0123456789.hmsnu-+", max_size=20))
 def test_text_that_looks_like_a_duration_is_one_or_a_value_error(text: str) -> None:
     try:

@@ -102,7 +102,6 @@ def test_nothing_is_suggested_when_nothing_is_near() -> None:
     assert suggest("xyzzy", ["node", "join"]) == ""
 
 
-@pytest.mark.slow
 @given(st.text(alphabet="ab \n", max_size=300))
 def test_wrapped_text_keeps_its_words_within_the_width(text: str) -> None:
     lines = wrap(text, "  ").splitlines()
@@ -110,7 +109,6 @@ def test_wrapped_text_keeps_its_words_within_the_width(text: str) -> None:
     assert all(len(line) <= 78 or len(line.split()) == 1 for line in lines)
 
 
-@pytest.mark.slow
 @given(st.lists(st.text(max_size=12), max_size=8))
 def test_any_command_line_is_read_or_reported(argv: list[str]) -> None:
     parsed = parse_flags(FLAGS, argv)

@@ -8,6 +8,8 @@ from tests.agent.incidents.__main__ import main as incidents
 from tests.support.effort import IS_NIGHTLY
 from tests.support.seeds import STRIDE, shifted
 
+pytestmark = pytest.mark.slow
+
 SEARCHES = {
     "deployments": ("tests.agent.deployments",),
     "deployments-retry": ("tests.agent.deployments", "-with=retry"),
@@ -35,13 +37,13 @@ def search(name, seed):
 
 if IS_NIGHTLY:
 
-    @pytest.mark.slow
+    @pytest.mark.search
     @pytest.mark.parametrize("number", range(SEEDS_PER_DAY))
     @pytest.mark.parametrize("name", SEARCHES)
     def test_no_rule_is_broken_by_a_fresh_seed(name, number):
         search(name, shifted(number))
 
-    @pytest.mark.slow
+    @pytest.mark.search
     def test_fresh_seeds_keep_the_promise_of_notifications():
         status = incidents(["-mix", f"-first={shifted(0)}", f"-seeds={INCIDENT_SEEDS}"])
 

@@ -24,6 +24,8 @@ from tests.agent.leadership.test_reconcile import failed, member, reconciling, s
 from tests.support.agents import eventually
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 NAMES = [f"m{number}" for number in range(600)]
 
 
@@ -59,7 +61,6 @@ async def growth_per_turn(items):
         task.cancel()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "style"), [("", {"separators": (",", ":")}), ("?pretty", {"indent": 4})]
 )
@@ -75,7 +76,6 @@ async def test_the_list_renders_only_the_member_that_changed(monkeypatch, query,
         assert answer.text == text + ("\n" if query else "")
 
 
-@pytest.mark.slow
 async def test_the_log_counts_a_crowd_of_joins_and_names_every_failure(monkeypatch, caplog):
     caplog.set_level(logging.INFO)
     monkeypatch.setattr(change_log, "JOINS_INTERVAL", 600)
@@ -90,7 +90,6 @@ async def test_the_log_counts_a_crowd_of_joins_and_names_every_failure(monkeypat
     assert "member" not in titles  # the library's own lines
 
 
-@pytest.mark.slow
 async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
     monkeypatch.setattr(tracker, "MIN_PAUSE", 600)
     monkeypatch.setattr(tracker, "HEARTBEAT", 600)
@@ -103,7 +102,6 @@ async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
         await eventually(lambda: len(arrivals) == len(NAMES))
 
 
-@pytest.mark.slow
 async def test_an_idle_stream_does_not_look_at_every_member(monkeypatch):
     monkeypatch.setattr(feed, "SCAN_INTERVAL", 0.01)
     async with (
@@ -121,7 +119,6 @@ async def test_an_idle_stream_does_not_look_at_every_member(monkeypatch):
         assert walks == []
 
 
-@pytest.mark.slow
 async def test_failures_that_arrive_together_share_commits(monkeypatch):
     async with reconciling(*map(member, NAMES)) as (pool, store, reconciler):
         running = asyncio.create_task(reconciler.run())
@@ -146,7 +143,6 @@ async def test_rpc_renders_a_long_list_in_slices(monkeypatch):
     assert 0 < max(steps) <= 256
 
 
-@pytest.mark.slow
 async def test_the_threads_of_long_lists_do_not_delay_the_exit():
     async with LocalCluster(1) as cluster:
         (agent,) = cluster.agents

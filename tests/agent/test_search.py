@@ -47,7 +47,7 @@ def test_chosen_seeds_print_their_stories(capsys):
     )
 
 
-@pytest.mark.parametrize("jobs", [1, pytest.param(2, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("jobs", [1, 2])
 def test_the_first_failure_is_shrunk_to_what_breaks_the_same_rule(jobs, capsys):
     assert search("-seeds=5", "-shrink", f"-jobs={jobs}") == 1
 

@@ -11,10 +11,9 @@ from agent.store.copies import INTERVAL
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
-@pytest.mark.slow
 async def test_a_server_expires_a_session_and_copies_its_catalog(leader):
     started = time.monotonic()
     async with running("web") as web:

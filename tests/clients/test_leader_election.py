@@ -10,10 +10,9 @@ from simulations.local.wait import eventually
 from tests import ROOT
 lazy from tests.support.clients import Pool
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("example", ["with_py_consul.py", "with_http.py"])
 async def test_one_worker_leads_and_the_other_takes_over(
     example: str, pool: Pool, tmp_path: Path

@@ -16,7 +16,7 @@ from tests.support.clients import MASTER, RULES
 lazy from simulations.cluster import LocalAgent
 lazy from tests.support.clients import Pool
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 WAIT = "20s"
 
@@ -36,7 +36,6 @@ async def meanwhile(query: Callable[[], Any], change: Callable[[], Any]) -> Any:
     return await waiting
 
 
-@pytest.mark.slow
 async def test_agent_self_and_members_have_the_fields_callers_read(
     client: consul.Consul, pool: Pool
 ) -> None:
@@ -52,7 +51,6 @@ async def test_agent_self_and_members_have_the_fields_callers_read(
     assert [member["Name"] for member in client.agent.members(wan=True)] == ["one.dc1"]
 
 
-@pytest.mark.slow
 async def test_join_and_force_leave_are_true_and_a_failed_join_raises(
     client: consul.Consul, pool: Pool
 ) -> None:
@@ -68,7 +66,6 @@ async def test_join_and_force_leave_are_true_and_a_failed_join_raises(
     await pool.until("gone", None)
 
 
-@pytest.mark.slow
 async def test_leave_is_true_and_ends_the_agent(pool: Pool) -> None:
     leaver = await pool.join("leaver")
     assert consul.Consul(*leaver.http).agent.leave() is True
@@ -76,7 +73,6 @@ async def test_leave_is_true_and_ends_the_agent(pool: Pool) -> None:
     await pool.until("leaver", LEFT)
 
 
-@pytest.mark.slow
 async def test_reload_and_maintenance_are_true(client: consul.Consul) -> None:
     assert client.agent.reload() is True
     assert client.agent.maintenance(enable=True, reason="upgrade") is True

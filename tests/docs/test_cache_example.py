@@ -11,6 +11,8 @@ import pytest
 from tests.support.driver import alive
 from tests.support.pages import ROOT
 
+pytestmark = pytest.mark.slow
+
 MACHINES = ["web-1", "web-2", "web-3"]
 KEYS = [f"key-{number}" for number in range(24)]
 
@@ -90,7 +92,6 @@ class BusyCache(Cache):
                     self.acknowledged[key] = value
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=1)
 async def test_after_a_kill_every_key_has_a_live_owner_within_the_detection_time(gossip_cluster):
     cache = Cache(gossip_cluster)
@@ -126,7 +127,6 @@ async def test_a_worker_that_was_cut_off_does_not_bring_old_values_back(gossip_c
     assert {value for _, value in (await cache.read("web-3")).values()} == {"new", None}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("crashes", [[], ["restart", "kill"]], ids=["network", "crashes"])
 @pytest.mark.gossip_cluster(nodes=1, seeds=3)
 async def test_the_cache_recovers_from_chaos(gossip_cluster, crashes):

@@ -11,6 +11,8 @@ from simulations.cluster import LocalCluster
 from simulations.local.http_requests import request
 from tests.support.pages import ALL, ROOT, commands
 
+pytestmark = pytest.mark.slow
+
 EVERYTHING = "\n".join(path.read_text() for path in ALL)
 AS_MODULE = EVERYTHING.replace("gossip simulate ", "python -m simulations ")
 """The same, with the simulator's commands in one spelling."""
@@ -46,7 +48,6 @@ def help_of(*arguments: str) -> str:
     return done.stdout
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", commands("python -m simulations", AS_MODULE), ids=shlex.join)
 def test_every_simulation_of_the_documentation_has_only_options_that_exist(
     command: list[str],
@@ -58,7 +59,6 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
             assert argument in text
 
 
-@pytest.mark.slow
 async def test_the_common_requests_succeed() -> None:
     async with LocalCluster(2) as cluster:
         first, second = cluster.agents
@@ -79,7 +79,6 @@ async def test_the_common_requests_succeed() -> None:
             assert answer.status == 200, command
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", commands("gossip ", AS_MODULE), ids=shlex.join)
 def test_every_command_of_the_documentation_has_only_flags_that_exist(command: list[str]) -> None:
     text = help_of("-m", "agent", command[1], "-help")

@@ -88,7 +88,6 @@ class Service:
         return workers.values()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_the_asgi_service_recovers_from_the_death_of_its_seed(tmp_path) -> None:
     with Ports() as ports:

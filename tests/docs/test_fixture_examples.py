@@ -10,6 +10,8 @@ import pytest
 from tests.support.pages import ROOT, blocks, section
 from tests.support.prerequisites import require_socket_filters
 
+pytestmark = pytest.mark.slow
+
 
 def output_of_pytest(folder: Path, *options: str) -> str:
     done = subprocess.run(
@@ -23,7 +25,6 @@ def output_of_pytest(folder: Path, *options: str) -> str:
     return done.stdout
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "title"),
     [
@@ -46,7 +47,6 @@ def test_the_fixture_example_passes_in_another_project(
     assert output.splitlines()[-1].startswith("1 passed"), output
 
 
-@pytest.mark.slow
 def test_the_counter_example_passes_with_its_corrected_class(tmp_path: Path) -> None:
     """The costly search for the other class's bug is in tests/simulations/fixture/test_proof.py."""
     folder = shutil.copytree(ROOT / "docs/examples/counter", tmp_path / "counter")

@@ -16,6 +16,8 @@ from tests.support.clients import ours
 from tests.support.pages import blocks, commands, section
 lazy from simulations.local.http_requests import Response
 
+pytestmark = pytest.mark.slow
+
 TEXT = section("reference/http-api", "Members") + section("reference/http-api", "Events")
 ADDRESS = "127.0.0.1:8311"
 """The gossip address of web-2 on the page."""
@@ -50,7 +52,6 @@ def test_the_numbers_of_status_are_those_of_the_library() -> None:
     }
 
 
-@pytest.mark.slow
 async def test_real_agents_answer_as_the_page_shows(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(Ports())

@@ -15,6 +15,8 @@ from simulations.local.wait import eventually
 from tests.support.pages import blocks, page, section
 from tests.support.port_ranges import take_range
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_library_page_has_every_exported_name():
     text = page("reference/classes")
@@ -40,7 +42,6 @@ def test_the_fixture_page_has_every_action_and_option():
     ) == set()
 
 
-@pytest.mark.slow
 async def test_the_workers_of_the_example_join_each_other(tmp_path):
     (example,) = blocks("python", section("reference/workers", "Several workers"))
     worker = """

@@ -14,6 +14,8 @@ from simulations.local.wait import eventually
 from tests.support.clients import ours
 from tests.support.pages import ROOT, blocks, page
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = ROOT / "docs/examples/events/list-members.sh"
 TABLE = """\
 Node   Address         Status  Type    Build  Protocol  DC   Segment
@@ -53,7 +55,6 @@ def test_only_a_true_list_replaces_the_file(gossip, status, content, tmp_path, m
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "the hosts"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("stop", ["kill", "stop"])
 async def test_a_member_that_died_while_the_agent_was_down_is_removed(stop, tmp_path, monkeypatch):
     shown = blocks("text", page("reference/delivery").partition("# Keep a list")[2])[0]

@@ -50,14 +50,12 @@ def assert_the_first_seed_is_as_stored(plan, command, capsys):
     assert document["warnings"] == []
 
 
-@pytest.mark.slow
 def test_the_command_of_the_spread_gives_its_figures_and_its_plot(capsys):
     assert_the_first_seed_is_as_stored("swim-spread", command_of("swim-spread"), capsys)
 
     assert {"report.html", "event_all_s.png"} <= {path.name for path in Path("spread").iterdir()}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["swim-load", "swim-detection", "lifeguard"])
 def test_a_command_gives_the_stored_figures_for_its_first_two_values(plan, capsys):
     command = [",".join(word.split(",")[:2]) for word in command_of(plan)]
@@ -70,7 +68,6 @@ def test_the_page_shows_the_stored_figures(plan):
     assert table_of(plan) in page("reference/papers")
 
 
-@pytest.mark.slow
 def test_the_guides_command_gives_the_stored_figures_for_its_first_two_sizes(tmp_path, capsys):
     command = [word.removesuffix(",1000") for word in prepare_the_guides_sweep(tmp_path)]
 
@@ -91,7 +88,6 @@ def test_the_guide_shows_the_stored_figures():
     assert f"\n{table_of_the_lost_datacenter()}\n" in LOST
 
 
-@pytest.mark.slow
 def test_the_sweep_of_the_wan_pool_gives_the_stored_figures_for_its_first_seed(capsys):
     command, _confirming = commands("gossip simulate sweep", LOST)
 
@@ -136,7 +132,6 @@ def test_a_plan_has_the_pages_command_in_its_comment(plan):
     assert shlex.split(command) == command_of(plan)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("when", "derived"), [("just before", 1.58), ("just after", 2.58)])
 def test_members_that_ping_together_confirm_the_derivation(when, derived):
     figures = stored("in step")[when]

@@ -14,8 +14,6 @@ from tests.support.processes import output_of
 
 pytestmark = pytest.mark.slow
 
-RUNS = 30
-
 
 class Pool:
     """Three members with a handler. The first two are the script's seeds."""
@@ -69,16 +67,18 @@ async def pool(ports):
         yield pool
 
 
+@pytest.mark.search(runs=[5])
+@pytest.mark.parametrize("runs", [5, 30])
 @pytest.mark.timeout(300)
-async def test_each_of_thirty_runs_in_a_row_is_handled_everywhere_before_it_ends(pool):
+async def test_each_of_many_runs_in_a_row_is_handled_everywhere_before_it_ends(pool, runs):
     versions = []
-    for number in range(RUNS):
+    for number in range(runs):
         versions.append(f"v{number}")
 
         assert await pool.run_script(versions[-1]) == (0, "")
         assert pool.installed == [versions] * 3
 
-    await eventually(lambda: pool.all_list(MemberStatus.LEFT, RUNS))
+    await eventually(lambda: pool.all_list(MemberStatus.LEFT, runs))
 
 
 async def test_runs_may_overlap(pool):

@@ -23,7 +23,6 @@ def test_the_first_commands_pass(tmp_path):
     assert (tmp_path / "reports/cluster/report.html").exists()
 
 
-@pytest.mark.slow
 def test_the_example_plan_runs(tmp_path):
     (plan,) = blocks("toml", section("guide/simulations", "Write a plan"))
     (tmp_path / "faults.toml").write_text(plan)
@@ -50,7 +49,6 @@ def run_the_plan_with_datacenters(folder, *, far):
     return crossing["reached"]
 
 
-@pytest.mark.slow
 def test_the_example_event_crosses_without_privileges(tmp_path):
     assert set(run_the_plan_with_datacenters(tmp_path, far=False)) == {"west-000", "west-001"}
 

@@ -14,6 +14,8 @@ from agent.commands.keygen import new_key
 from gossip import Config, ConfigError, ConfigTypeError, settings
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("settings", "message"),
@@ -109,7 +111,6 @@ def test_the_profiles_take_every_setting_with_its_type() -> None:
     assert settings.Changes.__annotations__.keys() - settings.Settings.__annotations__ == {"name"}
 
 
-@pytest.mark.slow
 def test_help_describes_every_setting() -> None:
     # In another process, because the loader that pytest uses for modules has no sources.
     program = "import gossip, pydoc; print(pydoc.plain(pydoc.render_doc(gossip.Config)))"
@@ -159,7 +160,6 @@ def serve(cluster: SyncCluster) -> None:
 """
 
 
-@pytest.mark.slow
 def test_a_type_checker_finds_the_mistakes_of_a_program(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     root = ROOT

@@ -8,10 +8,11 @@ from gossip import Cluster, Config, FiredEvent, Gap, UserEvent, read_event
 from gossip.consul_events import encode_event
 from tests.support.agents import running
 
+pytestmark = pytest.mark.slow
+
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "for_us", "for_our_services"),
     [

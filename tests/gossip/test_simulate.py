@@ -20,6 +20,8 @@ from tests.support.installed import add_own_modules
 from tests.support.pages import blocks, page
 from tests.support.sweeps import PLAN, rows_in, write_plan
 
+pytestmark = pytest.mark.slow
+
 INTERRUPTED = """
 import signal
 from gossip.simulate import sweep
@@ -42,7 +44,6 @@ def temporary(tmp_path, monkeypatch):
     return folder
 
 
-@pytest.mark.slow
 async def test_rows_have_numbers_in_a_running_loop_beside_a_users_modules(
     temporary, tmp_path, monkeypatch, capsys
 ):
@@ -65,7 +66,6 @@ async def test_rows_have_numbers_in_a_running_loop_beside_a_users_modules(
     assert not (tmp_path / "was-run").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "said"),
     [({"vary": {"nodes": [3, 0]}}, "^with nodes=0, "), ({"seeds": 0}, "^argument --seeds: '0' ")],
@@ -91,7 +91,6 @@ def test_too_many_values_are_refused_without_reading_them_all(temporary, count):
     assert list(temporary.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_values_within_the_limit_may_be_longer_than_a_command_line():
     values = [5 + number / 7 for number in range(9_999)]
 
@@ -105,7 +104,6 @@ def test_values_reach_the_command_unchanged():
     assert parse_vary([f"key={','.join(map(toml_text, values))}"]) == {"key": values}
 
 
-@pytest.mark.slow
 def test_an_unmeasured_run_is_an_error_that_has_the_rows():
     never_ready = {
         "name": "app",
@@ -121,7 +119,6 @@ def test_an_unmeasured_run_is_an_error_that_has_the_rows():
     assert [(row["status"], row["busy"]) for row in error.value.rows] == [("unmeasured", None)]
 
 
-@pytest.mark.slow
 async def test_an_interrupt_ends_the_sweep_and_names_the_folder_of_the_finished_runs(temporary):
     def finished():
         return [row for table in temporary.glob("*/runs.csv") for row in rows_in(table)]
@@ -138,7 +135,6 @@ async def test_an_interrupt_ends_the_sweep_and_names_the_folder_of_the_finished_
     assert [row["seconds"] for row in rows_in(Path(folder, "summary.csv"))][:1] == ["4"]
 
 
-@pytest.mark.slow
 def test_the_manuals_call_returns_a_row_for_each_run():
     [example] = blocks("python", page("reference/sweeps"))
     Path("kill-and-pause").write_text(

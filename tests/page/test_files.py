@@ -7,8 +7,9 @@ import pytest
 from agent.http.api.ui import FOLDER
 from tests.support.agents import running
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_every_file_is_served_under_the_strict_policy():
     async with running() as agent:
         for path in FOLDER.iterdir():

@@ -19,6 +19,8 @@ from simulations.virtual import VirtualLoop
 from simulations.virtual_agent import VirtualAgent, config_from_flags, simulated_system
 from tests.support.agent_process import client, started
 
+pytestmark = pytest.mark.slow
+
 BUDGETS = {
     "a lone agent's fire": 640,
     "an event, for each of 12 members": 1195,
@@ -185,12 +187,10 @@ def test_a_fire_keeps_its_budget(tmp_path):
     assert off_budget(counted(count_alone, tmp_path)) == {}
 
 
-@pytest.mark.slow
 def test_events_copies_and_idle_time_keep_their_budgets(tmp_path):
     assert off_budget(counted(count_in_pool, tmp_path)) == {}
 
 
-@pytest.mark.slow
 def test_the_imports_of_a_start_keep_their_budget(tmp_path):
     with started(*client(tmp_path), code=COUNTING_IMPORTS) as agent:
         agent.until("Log data")

@@ -4,6 +4,8 @@ import asyncio
 import json
 import shutil
 import signal
+import subprocess
+import sys
 from base64 import b64encode
 from itertools import chain
 from urllib.parse import urlsplit
@@ -41,7 +43,6 @@ ALONE = [
     "simulate fuzz --entry packet --inputs 10",
     "simulate model --members 8",
     "simulate plan 1",
-    "simulate planted",
     "simulate replay old.rec",
     "simulate run plan.json",
     "simulate scale --nodes 3 --seconds 0.1 --idle",
@@ -109,6 +110,7 @@ ELSEWHERE = {
     "notify": ("agent/monitoring/test_notifications_live.py", 'gossip("notify", "-test"'),
     "store restored": ("project/test_every_command.py", 'gossip(f"store restored '),
     "simulate agents": ("project/test_installed.py", 'gossip(f"simulate agents '),
+    "simulate planted": ("project/test_every_command.py", 'main(["simulate", "planted"'),
     "simulate scenario": ("project/test_installed.py", 'gossip("simulate scenario '),
     "simulate simulate": ("simulations/test_simulate.py", 'gossip("simulate simulate '),
     "simulate consistency": (
@@ -147,14 +149,28 @@ def test_gossip_simulate_has_every_subcommand_of_the_simulator():
         command_line().parse_args(line.split()[2:])
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(400)  # `simulate planted` computes for two minutes on a slow, shared core
 @pytest.mark.parametrize("line", ALONE)
 def test_a_command_that_needs_no_agent(line, project):
-    assert gossip(line, project, within=390)
+    assert gossip(line, project)
 
 
-@pytest.mark.slow
+ONE_PLANTED_BUG = """
+import sys
+from agent.cli import main
+from simulations.commands import planted
+
+planted.PLANTED = planted.PLANTED[:1]
+sys.exit(main(["simulate", "planted", "--json"]))
+"""
+
+
+def test_the_command_for_planted_bugs_finds_one():
+    """The tests of the campaign look for all the others."""
+    report = json.loads(subprocess.check_output([sys.executable, "-c", ONE_PLANTED_BUG]))
+
+    assert ([bool(one["seeds"]) for one in report["planted"]], report["overlooked"]) == ([True], [])
+
+
 async def test_the_commands_that_need_an_agent(project):
     values = {
         "encrypt": b64encode(KEY).decode(),

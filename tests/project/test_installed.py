@@ -8,6 +8,8 @@ import pytest
 from simulations.local.ports import Ports
 from tests.support.installed import add_own_modules, gossip
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def project(tmp_path):
@@ -20,7 +22,6 @@ def python(program):
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
-@pytest.mark.slow
 def test_the_agents_of_a_simulation_are_ours(project):
     with Ports() as ports:
         port = ports.take()  # released again, because the command leases it itself
@@ -28,12 +29,10 @@ def test_the_agents_of_a_simulation_are_ours(project):
     gossip(f"simulate agents -n 2 --exit --http-port {port}", project)
 
 
-@pytest.mark.slow
 def test_the_workers_of_a_simulation_are_ours(project):
     gossip("simulate scenario load --tiny --jobs 2", project)
 
 
-@pytest.mark.slow
 def test_help_names_the_command_that_was_typed(project):
     shown = gossip("simulate campaign --help", project)
 
@@ -41,7 +40,6 @@ def test_help_names_the_command_that_was_typed(project):
     assert "python -m" not in shown
 
 
-@pytest.mark.slow
 def test_help_and_completion_do_not_load_the_simulator():
     done = python(
         "import sys, gossip_agent_main as m; sys.argv[1:] = ['completion', 'bash']; m.main()\n"

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 IMITATION = ROOT / "tests" / "support" / "macos"
 PROGRAM = 'nodes = 2\nseconds = 1\n[[programs]]\nname = "app"\ncommand = ["sleep", "9"]\n'
@@ -30,7 +32,6 @@ def simulate(folder, plan, subcommand, *options):
     return done
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("on", ["virtual", "processes"])
 def test_a_sweep_works(tmp_path, on):
     plan = "nodes = 2\nseconds = 1\n"
@@ -41,7 +42,6 @@ def test_a_sweep_works(tmp_path, on):
     assert "passed" in (tmp_path / "out" / "runs.csv").read_text()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plan", [PROGRAM, COMMAND], ids=["program", "command"])
 def test_a_plan_with_the_users_software_is_refused(tmp_path, plan):
     done = simulate(tmp_path, plan, "cluster")
@@ -61,7 +61,6 @@ async def test_it(gossip_cluster):
 """
 
 
-@pytest.mark.slow
 def test_the_fixture_survives_the_imitations_clock(tmp_path):
     (tmp_path / "test_it.py").write_text(USES_A_MACHINE)
 

@@ -46,7 +46,6 @@ SERVICE = (ROOT / "docs" / "examples" / "gossip-agent.service").read_text()
 PROGRAM, *_ = shlex.split(re.findall("^ExecStart=(.*)$", SERVICE, re.MULTILINE)[0])
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_accepts_the_service(tmp_path: Path) -> None:
     unit = tmp_path / "gossip-agent.service"

@@ -12,6 +12,8 @@ import pytest
 from tests import ROOT
 from tests.support.seeds import FOLDERS
 
+pytestmark = pytest.mark.slow
+
 TESTS = """
 import json, pathlib
 import pytest
@@ -89,7 +91,6 @@ def seen(folder, **variables):
     return json.loads((folder / "seen.json").read_text()), output
 
 
-@pytest.mark.slow
 def test_a_shift_moves_only_the_seeds_of_marked_tests_and_of_hypothesis(tmp_path):
     plain, output = seen(tmp_path)
     moved, _ = seen(tmp_path, SEED_SHIFT="5")
@@ -108,7 +109,6 @@ def test_a_shift_moves_only_the_seeds_of_marked_tests_and_of_hypothesis(tmp_path
     }
 
 
-@pytest.mark.slow
 def test_a_failure_prints_the_command_that_repeats_it(tmp_path):
     _, output = seen(tmp_path, SEED_SHIFT="5", EFFORT="T2")
 
@@ -121,7 +121,6 @@ def test_a_failure_prints_the_command_that_repeats_it(tmp_path):
     assert " 1 failed in " in repeated
 
 
-@pytest.mark.slow
 def test_a_test_in_a_listed_folder_needs_no_marker(tmp_path):
     (tmp_path / "conftest.py").write_text(FOLDER_IS_LISTED)
     (tmp_path / "test_some.py").write_text(IN_A_FOLDER)

@@ -8,6 +8,8 @@ import pytest
 
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 TESTS = """
 import pytest
 
@@ -20,7 +22,6 @@ def test_passes(): ...
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("interop", "summary"),
     [("required", "1 failed, 1 passed, 2 errors"), ("", "1 passed, 3 skipped")],

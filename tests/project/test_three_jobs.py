@@ -14,8 +14,6 @@ from simulations.local.wait import eventually
 from tests.support.clients import ours
 from tests.support.installed import gossip
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture
 async def agents(tmp_path):

@@ -1,41 +1,69 @@
-"""Each test is in one tier, and the quick one takes none that needs something special."""
+"""Each test is in a tier, and the quick one takes none that needs something special."""
 
 import os
+import re
 import subprocess
 import sys
 
 import pytest
 
 from tests import ROOT
+from tests.support.tiers import COMMANDS
 
-TIERS = """
+pytestmark = pytest.mark.slow
+
+FILES = {
+    "test_some.py": """
 import pytest
 
 def test_quick(): ...
 
-@pytest.mark.slow
+@pytest.mark.search(seed=[1])
+@pytest.mark.parametrize("seed", [1, 2])
+def test_cheap_search(seed): ...
+""",
+    "test_slow.py": """
+import pytest
+
+pytestmark = pytest.mark.slow
+
 def test_slow(): ...
 
-@pytest.mark.system
-def test_system(): ...
-
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_loops(loop): ...
-
-@pytest.mark.sampled
-@pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.any_seed
+@pytest.mark.search(seed=[2], size=[8])
+@pytest.mark.parametrize("size", [8, 30])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_sampled(size, seed, pytestconfig):
-    assert (pytestconfig.option.tier == "quick") == (size == seed == 1)
+def test_search(size, seed): ...
 
-@pytest.mark.slow
-class TestSlow:
-    @pytest.mark.quick
-    def test_kept(self): ...
+@pytest.mark.search
+def test_of_all_seeds(): ...
+""",
+    "test_peer.py": """
+import pytest
+from shared import search
 
-    @pytest.mark.quick
-    @pytest.mark.system
-    def test_still_needs_a_peer(self): ...
+@pytest.mark.system
+def test_peer(): ...
+
+@search
+def test_with_a_marker_from_elsewhere(): ...
+""",
+    "shared.py": "import pytest; search = pytest.mark.search",
+}
+TIERS = {
+    "quick": {"test_quick", "test_cheap_search[1]"},
+    "system": {"test_slow", "test_search[2-8]", "test_peer", "test_with_a_marker_from_elsewhere"},
+    "searches": {
+        *("test_cheap_search[1]", "test_cheap_search[2]", "test_of_all_seeds"),
+        *("test_search[1-8]", "test_search[1-30]", "test_search[2-8]", "test_search[2-30]"),
+    },
+}
+WRONG_SAMPLE = """
+import pytest
+
+@pytest.mark.search(seed=[1, 3])
+@pytest.mark.parametrize("seed", [1, 2])
+def test_search(seed): ...
 """
 UNMARKED = """
 import ctypes, subprocess
@@ -78,37 +106,52 @@ def lines_of(tests, folder, *options):
     return done.stdout.splitlines()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("options", "passed", "last"),
-    [
-        ("--tier=quick -p xdist.plugin -n 1", 4, "7 more tests are left to `make test-system`."),
-        ("--tier=system", 7, "4 more tests are left to `make test`."),
-    ],
-)
-def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_path):
-    lines = lines_of(TIERS, tmp_path, *options.split())
-
-    assert lines[-2].startswith(f"{passed} passed")
-    assert lines[-1] == last
+def passed(folder, *options):
+    for name, text in FILES.items():
+        (folder / name).write_text(text)
+    lines = lines_of(FILES["test_some.py"], folder, "-rp", *options)
+    return {line.rpartition("::")[2] for line in lines if line.startswith("PASSED")}
 
 
-@pytest.mark.slow
-def test_only_the_system_tier_imports_a_file_that_is_marked_as_a_whole(tmp_path):
-    marked = "import pytest\npytestmark = pytest.mark.slow\ndef test_slow(): ...\n"
-    for name in ("test_a.py", "test_b.py"):
-        (tmp_path / name).write_text(marked + "open('imported', 'w').close()")
-    with_a_quick_test = marked + "@pytest.mark.quick\ndef test_kept(): ..."
+def test_each_test_is_in_a_tier(tmp_path):
+    found = {tier: passed(tmp_path, f"--tier={tier}") for tier in COMMANDS}
 
-    lines = lines_of(with_a_quick_test, tmp_path, "--tier=quick")
-
-    assert lines[-2].startswith("1 passed")
-    assert "and 2 whole files are left" in lines[-1]
-    assert not (tmp_path / "imported").exists()
-    assert lines_of(with_a_quick_test, tmp_path, "--tier=system")[-2].startswith("3 passed")
+    assert found == TIERS
+    assert set().union(*found.values()) == passed(tmp_path)
 
 
-@pytest.mark.slow
+def test_a_shift_of_the_seeds_keeps_the_sample(tmp_path, monkeypatch):
+    monkeypatch.setenv("SEED_SHIFT", "5")
+
+    assert passed(tmp_path, "--tier=system") == TIERS["system"]
+
+
+def test_a_sample_must_name_cases_of_its_test(tmp_path):
+    assert "test_search has no seed [3] for its sample" in lines_of(WRONG_SAMPLE, tmp_path)
+
+
+def test_a_tier_imports_no_file_of_another_and_names_the_other_commands(tmp_path):
+    (tmp_path / "test_slow.py").write_text("import pytest; pytest.mark.slow; 1 / 0")
+
+    lines = lines_of("def test_quick(): ...", tmp_path, "--tier=quick", "-p", "xdist.plugin", "-n1")
+
+    assert lines[-2].startswith("1 passed in")
+    assert lines[-1] == "The other tests run with `make test-system` and `make test-searches`."
+
+
+@pytest.mark.parametrize(("budget", "verdict"), [(100, "within"), (0, "OVER")])
+def test_a_tier_shows_its_budget_and_passes_beyond_it(budget, verdict, tmp_path):
+    (tmp_path / "budgets.toml").write_text(f"quick = {budget}")
+    patch = (
+        "import pathlib, tests.support.costs as costs; costs.BUDGETS = pathlib.Path('budgets.toml')"
+    )
+
+    lines = lines_of(patch + COMPUTES, tmp_path, "--tier=quick", "--costs")
+
+    assert re.fullmatch(rf".* [1-9]\d* s of CPU, {verdict} the budget of {budget} s .*", lines[-3])
+    assert lines[-2].startswith("2 passed")
+
+
 def test_the_costs_of_all_workers_are_summed_by_folder(tmp_path):
     (tmp_path / "waits").mkdir()
     (tmp_path / "waits/test_waits.py").write_text(WAITS)
@@ -125,11 +168,10 @@ def test_the_costs_of_all_workers_are_summed_by_folder(tmp_path):
     assert files == ["test_some.py", "waits/test_waits.py"]
 
 
-@pytest.mark.slow
 def test_a_test_that_needs_something_special_fails_without_the_marker(tmp_path):
-    lines = lines_of(UNMARKED, tmp_path, "--tier=quick", "-rfE")
+    lines = lines_of(UNMARKED, tmp_path, "-rfE")
 
     refused = [line for line in lines if line.startswith(("FAILED", "ERROR"))]
     assert len(refused) == 4
     assert all(line.endswith("so mark it with pytest.mark.system") for line in refused)
-    assert lines[-1].startswith("1 more test")
+    assert "1 passed" in lines[-1]

@@ -15,6 +15,8 @@ from tests import ROOT
 from tests.support import internals
 from tests.support.pages import page
 
+pytestmark = pytest.mark.slow
+
 PAGE = "".join(
     map(page, ("guide/simulations", "reference/plans", "reference/programs", "reference/sweeps"))
 )
@@ -29,7 +31,6 @@ def shown(text: str) -> list[list[str]]:
     return [shlex.split(line) for line in lines]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(name: str) -> None:
     parser = COMMANDS[name]
@@ -49,7 +50,6 @@ def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) ->
     assert re.search(r"(seconds|minutes?)\b", COMMANDS[name].epilog or "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("text", [command_line().format_help(), PAGE], ids=["help", "page"])
 def test_examples_in_help_and_docs_parse(text: str) -> None:
     examples = shown(text)
@@ -126,7 +126,6 @@ def test_agents_rejects_more_than_100_agents(
     assert "-n 60 is not between 1 and 50, 100 agents in all" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_broken_pipe_exits_quietly() -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "simulations", "plan", "17", "--minutes", "1000"],
@@ -141,7 +140,6 @@ def test_broken_pipe_exits_quietly() -> None:
     assert (process.returncode, errors) == (0, b"")
 
 
-@pytest.mark.slow
 def test_report_write_failure_is_reported_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -154,7 +152,6 @@ def test_report_write_failure_is_reported_without_a_traceback(
     assert "error: [Errno 28] No space left on device" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_the_demo_loads_neither_the_simulator_nor_aiohttp():
     command = [sys.executable, "-Ximporttime", "-m", "simulations", "agents", "--help"]
 

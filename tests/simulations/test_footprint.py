@@ -16,6 +16,8 @@ from simulations.local.wait import eventually
 from simulations.reports.document import Document
 from tests.support.released_folders import unpack
 
+pytestmark = pytest.mark.slow
+
 
 def make(folder, paths):
     """Create files, and a folder for each path that ends in a slash."""
@@ -135,7 +137,6 @@ async def until_following(process):
     await eventually(lambda: "Following" in printed(), within=60, what=printed)
 
 
-@pytest.mark.slow
 async def test_a_second_demo_keeps_the_data_of_the_running_one(demo, tmp_path, capsys):
     async with demo_process(tmp_path, f"--keep={tmp_path}") as first:
         await until_following(first)
@@ -146,7 +147,6 @@ async def test_a_second_demo_keeps_the_data_of_the_running_one(demo, tmp_path, c
     assert f"this one uses {tmp_path / 'gossip-next'}" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 async def test_the_temporary_folder_goes_with_the_demo(number, tmp_path):
     previous = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup

@@ -9,6 +9,8 @@ from simulations.local.ports import Ports
 from tests import ROOT
 from tests.support.released_folders import unpack
 
+pytestmark = pytest.mark.slow
+
 
 def simulate(*arguments):
     command = [sys.executable, "-m", "simulations", *map(str, arguments)]
@@ -20,7 +22,6 @@ def names(folder):
     return {path.name for path in folder.iterdir()}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("stored", ["demo", "demo-datacenters"])
 def test_a_demo_replaces_the_agents_of_0_9_3(stored, tmp_path):
     folder = unpack(stored, tmp_path / "demo")
@@ -36,7 +37,6 @@ def test_a_demo_replaces_the_agents_of_0_9_3(stored, tmp_path):
     assert (folder / "node1/data/node-id").read_text() not in old_ids
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "logs"), [("run", []), ("cluster", ["node-000.log", "node-001.log"])]
 )

@@ -15,8 +15,9 @@ from simulations.replay.replay import Replay
 from tests.support.rigs import NodeRig
 from tests.support.virtual_time import in_virtual_time
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.sampled
+
 @pytest.mark.parametrize("anonymous", [False, True])
 def test_a_record_with_old_failures_replays_exactly(anonymous, tmp_path):
     async def run():

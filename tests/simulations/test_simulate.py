@@ -13,6 +13,8 @@ from simulations.reports.document import Document, join
 from simulations.reports.scenario import Curve, Lines, Size, attempt
 from tests.support.installed import gossip
 
+pytestmark = pytest.mark.slow
+
 PLAN = """
 name = "one is killed"
 nodes = 3
@@ -32,7 +34,6 @@ nodes = "last:1"
 """
 
 
-@pytest.mark.slow
 def test_one_report_has_both_kinds_of_experiment(tmp_path: Path) -> None:
     (tmp_path / "p.toml").write_text(PLAN)
     out = tmp_path / "reports/simulate"
@@ -113,7 +114,6 @@ def test_joined_documents_keep_their_order_and_their_plots() -> None:
     assert whole.data == {"one": {"a": 1}, "two": {"b": 2}}
 
 
-@pytest.mark.slow
 def test_saving_replaces_old_plots_and_keeps_unrelated_files(
     tmp_path: Path,
 ) -> None:
@@ -129,7 +129,6 @@ def test_saving_replaces_old_plots_and_keeps_unrelated_files(
     assert found == ["a.png", "mine.png", "report.html", "report.json", "report.md"]
 
 
-@pytest.mark.slow
 def test_html_report_is_self_contained(tmp_path: Path) -> None:
     plot = Lines("a", "A", "x", "y", [Curve("c", [(0, 1.0)])])
     lines = [
@@ -156,7 +155,6 @@ def test_html_report_is_self_contained(tmp_path: Path) -> None:
         assert part in page
 
 
-@pytest.mark.slow
 def test_interrupted_run_reports_the_finished_parts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

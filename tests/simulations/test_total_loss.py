@@ -11,6 +11,8 @@ from simulations.plans.plan import Plan
 from simulations.virtual import VirtualLoop
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 TOTAL = {"do": "loss", "rate": 1}
 ONE_WAY = {**TOTAL, "nodes": "node-000", "to": "node-001"}
 OTHER_WAY = {**TOTAL, "nodes": "node-001", "to": "node-000"}
@@ -35,7 +37,6 @@ def test_a_join_of_the_core_waits_for_the_end_of_the_loss(losses):
     assert (exchange.done, exchange.error) == (True, None)
 
 
-@pytest.mark.slow
 def test_an_event_crosses_datacenters_after_a_second_of_loss():
     steps = [
         {**TOTAL, "at": 1, "seconds": 1},

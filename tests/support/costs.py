@@ -2,16 +2,23 @@
 
 Wall time includes waiting for a core. CPU time includes the child processes that a test waited for.
 A process that serves several tests, such as the browser, counts for the test at whose end it stops.
+
+The last line compares the CPU time of a tier with its budget in ``tests/budgets.toml``. It never
+fails a run, because machines differ.
 """
 
 import os
 import time
+import tomllib
 from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from tests import ROOT
+
+BUDGETS = ROOT / "tests" / "budgets.toml"
 DEPTH = 3
 """Parts of a folder's path that tell it apart, as in tests/agent/http."""
 FILES = 10
@@ -44,6 +51,15 @@ def _write_table(reporter, title, costs, rows=None):
         reporter.write_line(f"{cost.tests:6} {cost.wall:8.0f} {cost.cpu:8.0f}  {name}")
 
 
+def _compare_with_budget(tier, seconds):
+    budget = tomllib.loads(BUDGETS.read_text())[tier]
+    verdict = "OVER" if seconds > budget else "within"
+    return (
+        f"The tests of the tier {tier} took {seconds:.0f} s of CPU,"
+        f" {verdict} the budget of {budget} s in tests/budgets.toml."
+    )
+
+
 class _Costs:
     """Workers attach the CPU time to a test's last report. The main process adds the reports up."""
 
@@ -72,13 +88,15 @@ class _Costs:
             cost.wall += report.duration
             cost.cpu += getattr(report, "cpu_seconds", 0.0)
 
-    def pytest_terminal_summary(self, terminalreporter):
+    def pytest_terminal_summary(self, terminalreporter, config):
         write = terminalreporter.write_line
         _write_table(terminalreporter, "costliest files", self._files, FILES)
         _write_table(terminalreporter, "costs by folder", self._folders)
         idle, total = (now - then for now, then in zip(_machine_ticks(), self._ticks, strict=True))
         seconds = time.monotonic() - self._began
         write(f"The machine was idle for {idle / max(total, 1):.0%} of these {seconds:.0f} s.")
+        if tier := config.getoption("tier"):
+            write(_compare_with_budget(tier, sum(cost.cpu for cost in self._folders.values())))
 
 
 def pytest_addoption(parser):

@@ -1,6 +1,7 @@
 """Chooses the event loop of each coroutine test.
 
-In folders whose conftest imports `pytest_asyncio_loop_factories`, tests run on asyncio and uvloop.
+In folders whose conftest imports `pytest_asyncio_loop_factories`, a test with the marker `both_loops`
+runs on asyncio and uvloop. The loops differ in sockets, TLS, cancellation and stops.
 In any folder, a test with the marker `virtual_time` runs in virtual time instead.
 """
 
@@ -18,9 +19,9 @@ from simulations.virtual.wires import Wires
 
 
 def pytest_asyncio_loop_factories(item):
-    if item.path.parent.name == "api":  # handlers never touch a transport
-        return {"asyncio": asyncio.new_event_loop}
-    return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+    if item.get_closest_marker("both_loops"):
+        return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+    return {"asyncio": asyncio.new_event_loop}
 
 
 class _FreshPorts(Wires):

@@ -1,9 +1,15 @@
-"""Divides the tests between ``make test`` (``--tier=quick``) and ``make test-system``.
+"""Divides the tests between three commands. Without ``--tier``, pytest runs them all.
 
-A test is in the system tier if it is marked `system` or `slow`, or runs on uvloop. So are all
-cases but the first of a test that is marked `sampled`. The marker `quick` overrides `slow` and
-`sampled`. Without ``--tier``, pytest runs both tiers. The quick tier does not even import a file
-that is marked as a whole, because each worker collects for itself.
+    make test            --tier=quick      the files that have no marker of the system tier
+    make test-system     --tier=system     the files that have one, such as `slow` or `system`
+    make test-searches   --tier=searches   every case of the tests that are marked `search`
+
+A file's text decides, so a tier does not import the files of the others. That matters because each
+worker collects for itself.
+
+Of a search, the first two tiers run only the sample that its marker names. With
+``@pytest.mark.search(seed=[1, 7])``, those are the cases whose parameter `seed` is 1 or 7. Without
+arguments there is no sample, as for a test that judges all the seeds of another.
 
 A test that uses a peer, a browser, root or a namespace fails unless it is marked `system`. It fails
 on every machine, so its author notices it, and not a user who lacks these.
@@ -37,14 +43,10 @@ SPECIAL_PROGRAMS = {
     *("prometheus", "prometheus-alertmanager", "promtool", "serf"),
     *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),
 }
+COMMANDS = {"quick": "make test", "system": "make test-system", "searches": "make test-searches"}
 _SYSTEM = {"system", "interop", "as_root"}
 """The last two markers imply the first."""
-_COMMANDS = {"quick": "make test", "system": "make test-system"}
-_LEFT = pytest.StashKey[str]()
-_LEFT_FILES = pytest.StashKey[set]()
-_MARKED_FILE = re.compile(
-    r"^pytestmark = .*\bpytest\.mark\.(system|interop|as_root|slow)\b", re.MULTILINE
-)
+_IS_LEFT_TO_SEARCHES = pytest.StashKey[bool]()
 _running = []
 """The test that is being set up, called or torn down."""
 
@@ -69,45 +71,67 @@ def _is_marked(item, names):
 
 
 @cache
-def _is_system_file(path):
-    text = path.read_text("utf-8")
-    return bool(_MARKED_FILE.search(text)) and "mark.quick" not in text
+def _tiers_of(path):
+    """Return the tiers that collect a file."""
+    markers = set(re.findall(r"\bpytest\.mark\.(\w+)", path.read_text("utf-8")))
+    usual = "system" if markers & {"slow", *_SYSTEM} else "quick"
+    return {usual, "searches"} if "search" in markers else {usual}
 
 
-def _tier(item):
-    if _is_system_file(item.path):  # so that no test can be missing from both tiers
-        return "system"
-    marks = {mark.name for mark in item.iter_markers()}
-    case = getattr(item, "callspec", None)
-    if marks & _SYSTEM or (case and "uvloop" in case.id.split("-")):
-        return "system"
-    is_later_case = case and any(case.indices.values())
-    is_costly = "slow" in marks or ("sampled" in marks and is_later_case)
-    return "system" if is_costly and "quick" not in marks else "quick"
+def _search_marker(item):
+    """A marker from another file does not count, or no tier would run the rest of the search."""
+    return item.get_closest_marker("search") if "searches" in _tiers_of(item.path) else None
+
+
+def _is_in_sample(case, sample):
+    return bool(sample) and all(case.callspec.params[name] in sample[name] for name in sample)
+
+
+def _is_in_tier(item, tier):
+    if tier not in _tiers_of(item.path):  # the command line has named its file
+        return False
+    if tier == "searches":
+        return _search_marker(item) is not None
+    return not item.stash[_IS_LEFT_TO_SEARCHES]
 
 
 def pytest_addoption(parser):
-    parser.addoption("--tier", choices=list(_COMMANDS), help="run only the tests of this tier")
+    parser.addoption("--tier", choices=list(COMMANDS), help="run only the tests of this tier")
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "system: needs a peer, a browser, root or a namespace")
-    config.addinivalue_line("markers", "slow: takes over 0.15 s of CPU, or waits for seconds")
-    config.addinivalue_line("markers", "sampled: only its first case is in the quick tier")
-    config.addinivalue_line("markers", "quick: stays in the quick tier, whatever it costs")
+    config.addinivalue_line("markers", "slow: its file costs too much for the quick tier")
+    config.addinivalue_line("markers", "search(**sample): CI runs only the cases of the sample")
     config.addinivalue_line(
         "markers", "gathers: uses the results of other tests, so it is not first"
     )
-    config.stash[_LEFT_FILES] = set()
     sys.addaudithook(_audit)
 
 
 def pytest_ignore_collect(collection_path, config):
-    is_candidate = config.getoption("tier") == "quick" and collection_path.match("test_*.py")
-    if is_candidate and _is_system_file(collection_path):
-        config.stash[_LEFT_FILES].add(collection_path)
+    tier = config.getoption("tier")
+    if tier and collection_path.match("test_*.py") and tier not in _tiers_of(collection_path):
         return True
     return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem(name):
+    """Refuse a sample that names a case which the test lacks, because it would shrink in silence."""
+    cases = yield
+    if cases and isinstance(cases, list) and (marker := _search_marker(cases[0])):
+        for parameter, values in marker.kwargs.items():
+            present = [case.callspec.params[parameter] for case in cases]
+            if absent := [value for value in values if value not in present]:
+                pytest.fail(f"{name} has no {parameter} {absent} for its sample", pytrace=False)
+    return cases
+
+
+@pytest.hookimpl(tryfirst=True)  # before SEED_SHIFT changes the seed
+def pytest_itemcollected(item):
+    marker = _search_marker(item)
+    item.stash[_IS_LEFT_TO_SEARCHES] = bool(marker) and not _is_in_sample(item, marker.kwargs)
 
 
 def _timeout(item):
@@ -116,13 +140,12 @@ def _timeout(item):
 
 
 def _is_long(item):
-    if item.get_closest_marker("gathers"):  # it is long only if it runs before the others
-        return False
-    return _timeout(item) or item.get_closest_marker("quick")
+    """A test that gathers is long only if it runs before the others."""
+    return _timeout(item) and not item.get_closest_marker("gathers")
 
 
 def _spread_long_tests(items, workers):
-    """Deal out the tests that are marked `quick` or `timeout`, so that each worker begins with some.
+    """Deal out the tests that are marked `timeout`, so that each worker begins with some.
 
     At the end they would leave workers idle. xdist gives the workers equal, consecutive shares.
     """
@@ -133,24 +156,12 @@ def _spread_long_tests(items, workers):
         items[start:start] = long[worker::workers]
 
 
-@pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
+@pytest.hookimpl(trylast=True)  # after -k, so that the shares are of the tests that run
 def pytest_collection_modifyitems(config, items):
     if tier := config.getoption("tier"):
-        left = [item for item in items if _tier(item) != tier]
-        items[:] = [item for item in items if _tier(item) == tier]
-        config.hook.pytest_deselected(items=left)
-        config.stash[_LEFT] = f"{len(left):,} more tests"
-        if files := config.stash[_LEFT_FILES]:
-            config.stash[_LEFT] += f" and {len(files)} whole files"
-        if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
-            config.workeroutput["left"] = config.stash[_LEFT]
+        config.hook.pytest_deselected(items=[one for one in items if not _is_in_tier(one, tier)])
+        items[:] = [item for item in items if _is_in_tier(item, tier)]
     _spread_long_tests(items, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_testnodedown(node):
-    if "left" in getattr(node, "workeroutput", {}):
-        node.config.stash[_LEFT] = node.workeroutput["left"]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -163,8 +174,8 @@ def pytest_runtest_protocol(item):
 
 
 def pytest_unconfigure(config):
-    """Name the other command in the last line, below pytest's own summary."""
-    reporter = config.pluginmanager.get_plugin("terminalreporter")
-    if reporter and _LEFT in config.stash and not hasattr(config, "workeroutput"):
-        other = next(text for tier, text in _COMMANDS.items() if tier != config.getoption("tier"))
-        reporter.write_line(f"{config.stash[_LEFT]} are left to `{other}`.")
+    """Name the other commands in the last line, below pytest's own summary."""
+    reporter, tier = config.pluginmanager.get_plugin("terminalreporter"), config.getoption("tier")
+    if reporter and tier and not hasattr(config, "workeroutput"):
+        others = (f"`{command}`" for name, command in COMMANDS.items() if name != tier)
+        reporter.write_line(f"The other tests run with {' and '.join(others)}.")

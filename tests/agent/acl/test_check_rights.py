@@ -17,9 +17,12 @@ from agent.http.guard import Caller
 from gossip.wire.keyring import encode_key
 from tests.support.agents import eventually, running
 
-pytestmark = pytest.mark.promise(
-    "A check has no more rights at its agent than the client that registered it."
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.promise(
+        "A check has no more rights at its agent than the client that registered it."
+    ),
+]
 
 KEY = encode_key(bytes(range(32)))
 WEB = HttpToken("web", "secret-of-the-web-service", 'service "web" { policy = "write" }')
@@ -80,7 +83,6 @@ async def application(head):
         yield f"http://localhost:{server.sockets[0].getsockname()[1]}/", seen
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("source", ["192.0.2.9", "127.0.0.1"])
 @pytest.mark.parametrize("headers", [{}, {MARK: [""]}, {MARK.lower(): ["token=reader"]}])
 async def test_a_token_cannot_read_the_key_through_a_check(source, headers):
@@ -106,7 +108,6 @@ async def test_a_redirect_from_another_host_gains_nothing():
         assert "403 Forbidden" in await result(one, {"HTTP": address})
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "headers", "status"),
     [
@@ -154,7 +155,6 @@ async def test_a_check_that_a_check_registers_is_limited_too():
         assert "403 Forbidden" in await output(one, "inner")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("headers", "prefix"),
     [
@@ -225,7 +225,6 @@ async def test_a_check_loses_its_rights_with_its_network():
         await eventually(lambda: "403" in one.agent.local.checks.get("probe").entry.output)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_old", "path", "status"),
     [
@@ -249,7 +248,6 @@ async def test_a_restart_keeps_the_rights_that_the_file_names(tmp_path, is_old, 
             await eventually(lambda: status in one.agent.local.checks.get("probe").entry.output)
 
 
-@pytest.mark.slow
 async def test_an_alias_of_a_token_mirrors_another_node_without_its_output():
     async with running(server=True, bootstrap=True, **WITH_TOKENS) as one:
         one.agent.local.use_catalog(one.http.ask)

@@ -8,6 +8,8 @@ import pytest
 from tests.support.agents import running
 from tests.support.forwarding import KEY, encrypted, join, server
 
+pytestmark = pytest.mark.slow
+
 ACLS = {"acl_datacenter": "dc1", "acl_default_policy": "deny"}
 SERVER = {"server": True, "bootstrap": True, "acl_master_token": "secret-master", **ACLS}
 DENIED = "Permission denied"
@@ -72,7 +74,6 @@ async def test_a_selection_of_unreadable_members_is_logged(denials):
     assert line.endswith(f'reason="{DENIED}: selecting members needs node read on them"')
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 async def test_a_forwarded_request_is_logged_once(denials):
     async with (

@@ -8,6 +8,8 @@ from agent.model.entries import TokenEntry
 from agent.store.writes import PutToken
 from tests.support.forwarding import KEY, server
 
+pytestmark = pytest.mark.slow
+
 ACLS = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
 APP = 'key "app/" { policy = "write" }'
 OBEYED = [
@@ -55,7 +57,6 @@ async def writable(agent, token="app"):  # noqa: S107
     return [key for key in keys if (await agent.put(f"/v1/kv/{key}?token={token}")).status == 200]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("rules", OBEYED)
 async def test_a_deny_in_a_newer_rule_is_obeyed_however_the_token_came_about(agent, rules):
     await store_as_0_9_8(agent, rules)
@@ -69,7 +70,6 @@ async def test_a_deny_in_a_newer_rule_is_obeyed_however_the_token_came_about(age
     assert (await agent.ask("DELETE", "/v1/kv/app/?recurse&token=app")).status == 403
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("extra", HARMLESS)
 async def test_a_deny_that_takes_nothing_away_is_accepted(agent, extra):
     for action in ("create", "update"):
@@ -78,7 +78,6 @@ async def test_a_deny_that_takes_nothing_away_is_accepted(agent, extra):
     assert await writable(agent) == ["app/a", "app/secret/db"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("extra", "name"), UNREADABLE.items())
 async def test_a_deny_that_cannot_be_obeyed_is_not_saved(agent, extra, name):
     for action in ("create", "update"):
@@ -94,7 +93,6 @@ async def test_a_deny_that_cannot_be_obeyed_is_not_saved(agent, extra, name):
     assert await writable(agent) == ["app/a"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("extra", UNREADABLE)
 async def test_a_stored_deny_that_cannot_be_obeyed_stops_the_token_until_its_update(agent, extra):
     await store_as_0_9_8(agent, f"{APP} {extra}")

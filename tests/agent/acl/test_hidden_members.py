@@ -18,7 +18,7 @@ from tests.support.every_route import answer_of, requests
 from tests.support.firing import ID
 from tests.support.forwarding import KEY, SERVER, encrypted
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 MARK = "xyzzy"
 """Part of the name of each hidden member. No request has it."""
@@ -154,7 +154,6 @@ async def leaks(one, token, rests, only=None):
     return found
 
 
-@pytest.mark.slow
 async def test_no_route_of_a_server_names_a_hidden_member(fleet):
     ci = fleet.agents["ci"]
     session = (await put(ci, "session/create", {"Node": MOVED})).json["ID"]
@@ -170,7 +169,6 @@ async def test_no_route_of_a_server_names_a_hidden_member(fleet):
     assert found.keys() == OF_SESSIONS, "an exemption is no longer needed"
 
 
-@pytest.mark.slow
 async def test_a_hidden_agent_names_itself_only_to_a_token_that_may_read_the_agent(fleet):
     moved = fleet.agents[MOVED]
     assert await leaks(moved, LESS.secret, RESTS, OF_THE_AGENT) == {}

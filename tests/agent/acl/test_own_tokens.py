@@ -69,7 +69,6 @@ def every_request(one):
             yield route, method, route.path + rest
 
 
-@pytest.mark.sampled
 @pytest.mark.promise(
     "Other machines need a token, for reading too.",
     "From another machine, a token counts only over HTTPS.",
@@ -96,7 +95,6 @@ async def test_every_route_refuses_a_stranger(secret, tls, reason):
                 assert (answer.status, answer.body.decode()) == (403, reason), target
 
 
-@pytest.mark.slow
 @pytest.mark.promise("A token allows only what its rules say, wherever it comes from.")
 @pytest.mark.parametrize("settings", [{}, SERVER], ids=["client", "server"])
 async def test_no_route_gives_a_weak_token_anything(settings):
@@ -134,7 +132,6 @@ async def trust(one, value):
     return await take_over(one.agent, config.replace(http_config=rules))
 
 
-@pytest.mark.slow
 @pytest.mark.promise("With `trust_local: false`, every TCP client needs a token.")
 async def test_without_local_trust_loopback_is_like_another_machine():
     settings = {"http_config": {"trust_local": False}, "enable_script_checks": True}
@@ -150,7 +147,6 @@ async def test_without_local_trust_loopback_is_like_another_machine():
         assert answer.body.decode() == NEEDS_HTTPS
 
 
-@pytest.mark.slow
 async def test_a_reload_ends_the_waits_of_those_who_now_need_a_token():
     feed = "/v1/event/feed?wait=5m"
     async with running() as one, asyncio.timeout(20):
@@ -170,7 +166,6 @@ async def test_a_reload_ends_the_waits_of_those_who_now_need_a_token():
         assert (await one.get("/v1/event/feed?wait=1ms")).status == 200
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("value", "warnings"), [(None, 1), (True, 0), (False, 0)])
 async def test_local_trust_is_warned_of_until_it_is_chosen(caplog, value, warnings):
     async with running(http_tokens=TOKENS, http_config={"trust_local": value}) as one:
@@ -201,7 +196,6 @@ async def test_no_header_makes_plain_http_count_as_https():
         assert (await one.get("/v1/agent/members", **headers)).text == NEEDS_HTTPS
 
 
-@pytest.mark.slow
 @pytest.mark.promise("These tokens are never forwarded, and open nothing that needs a server.")
 async def test_a_server_gets_no_token_and_gives_it_nothing(monkeypatch):
     narrow = replace(WEAK, rules='agent "" { policy = "read" }')

@@ -12,6 +12,8 @@ from tests.support.agents import eventually, raw_exchange, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.slow
+
 ACLS = {"acl_datacenter": "dc1", "acl_default_policy": "deny"}
 APP = 'key "app/" { policy = "write" } service "web" { policy = "write" }'
 
@@ -61,7 +63,6 @@ async def test_a_token_revoked_during_a_blocking_query_gets_no_data(primary):
     assert (await waiting).text == "Permission denied"
 
 
-@pytest.mark.slow
 async def test_a_cached_answer_is_not_shared_between_tokens(primary):
     await put(primary, "kv/app/a", 1)
     await put(primary, "kv/secret", 2)
@@ -69,7 +70,6 @@ async def test_a_cached_answer_is_not_shared_between_tokens(primary):
     assert (await primary.get("/v1/kv/?keys&token=app")).json == ["app/a"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [
@@ -102,7 +102,6 @@ async def test_a_service_token_cannot_take_over_other_entries(primary, path, bod
     assert (await put(primary, path, body, "app")).status == 403
 
 
-@pytest.mark.slow
 async def test_a_client_registers_a_service_with_the_token_of_the_request(primary, certificates):
     await put(primary, "acl/create", {"ID": "agent", "Rules": 'node "web-1" { policy = "write" }'})
     tls = certificates.settings(**PROVED)
@@ -118,7 +117,6 @@ async def test_a_client_registers_a_service_with_the_token_of_the_request(primar
         await eventually(lambda: not primary.store.catalog.instances("web"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", ["kv/app/a?token=app", "agent/self?token=app", "acl/info/app"])
 async def test_a_client_without_tls_names_the_missing_settings(primary, path):
     async with running("web-1", **encrypted(KEY), **ACLS) as client:
@@ -128,14 +126,12 @@ async def test_a_client_without_tls_names_the_missing_settings(primary, path):
     assert "verify_server_hostname" in answer.text
 
 
-@pytest.mark.slow
 async def test_a_member_without_acls_gains_nothing_at_the_server(primary):
     async with running("web-1", **encrypted(KEY)) as client:
         await join(client, primary)
         assert await status(client, "") == 403
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("ttl", "afterwards"), [(3600, 200), (0, 403)])
 async def test_another_datacenter_caches_a_token_for_the_ttl(primary, secondary, ttl, afterwards):
     async with secondary(acl_ttl=ttl) as two:
@@ -144,7 +140,6 @@ async def test_another_datacenter_caches_a_token_for_the_ttl(primary, secondary,
         assert [await status(primary, "app"), await status(two, "app")] == [403, afterwards]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("policy", "known", "unknown"),
     [("extend-cache", 200, 403), ("deny", 403, 403), ("allow", 200, 200)],
@@ -156,13 +151,11 @@ async def test_the_down_policy_applies_during_an_outage(primary, secondary, poli
         assert [await status(two, token) for token in ("app", "x") * 2] == [known, unknown] * 2
 
 
-@pytest.mark.slow
 async def test_the_default_policy_of_the_acl_datacenter_applies_everywhere(secondary):
     async with secondary(acl_default_policy="") as two:
         assert await status(two, "") == 403
 
 
-@pytest.mark.slow
 async def test_tokens_stay_out_of_logs_and_errors(secondary, caplog):
     caplog.set_level(logging.DEBUG)
     async with secondary() as two:
@@ -181,7 +174,6 @@ async def test_tokens_stay_out_of_logs_and_errors(secondary, caplog):
         assert "master" not in text
 
 
-@pytest.mark.slow
 async def test_a_destroyed_token_does_not_return_in_an_outage(primary, secondary, monkeypatch):
     monkeypatch.setattr("agent.acl.resolver.MIN_CHECK_INTERVAL", 0.01, raising=False)
     await put(primary, "acl/create", {"ID": "gone", "Rules": APP})

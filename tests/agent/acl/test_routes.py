@@ -10,6 +10,8 @@ from agent.http.routing import Router, Target
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, server
 
+pytestmark = pytest.mark.slow
+
 RESOURCES = ("agent", "event", "key", "keyring", "node", "operator", "service", "session")
 DENIED = (403, 409)
 NODE = {"Node": "far", "Address": "192.0.2.1"}
@@ -208,7 +210,6 @@ def expectations(case):
     yield "master", None, case.needs != "closed"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.request} {case.needs}")
 async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
     acls = {

@@ -13,6 +13,8 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join
 from tests.support.tls import PROVED
 
+pytestmark = pytest.mark.slow
+
 NODE = 'node "web-1" { policy = "write" } service "" { policy = "read" }'
 WEB = 'name = "web" token = "app"'
 TTL = 'id = "c" name = "c" ttl = "1h" status = "passing"'
@@ -51,7 +53,6 @@ async def fail_until_not_passing(one, leader):
         answer = await leader.get(f"{target}&index={answer.index}&wait=1s")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "text",
     [
@@ -66,7 +67,6 @@ async def test_a_failed_service_stops_passing(leader, client, text):
         await fail_until_not_passing(one, leader)
 
 
-@pytest.mark.slow
 async def test_the_agents_token_still_writes_when_the_services_is_destroyed(leader, client):
     async with client(f"service {{ {WEB} check {{ {TTL} }} }}") as one:
         await put(leader, "acl/update", {"ID": "agent", "Rules": f"{NODE} {APP}"})
@@ -81,7 +81,6 @@ async def test_a_clients_check_does_not_borrow_the_token():
         assert one.agent.local.service_token("c") == ""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("of_service", "anonymous"),
     [(SEES_ALL, ""), (SEES_ALL, SEES_NODE), (SEES_NODE, SEES_ALL), (None, SEES_ALL)],

@@ -8,6 +8,8 @@ from agent.model.entries import TokenEntry
 from agent.store.writes import PutToken
 from tests.support.forwarding import KEY, server
 
+pytestmark = pytest.mark.slow
+
 ACLS = {"acl_datacenter": "dc1", "acl_default_policy": "allow", "acl_master_token": "master"}
 DENY = 'key "secret" { policy = "deny" }'
 ACCEPTED_BY_0_9_3 = [
@@ -36,7 +38,6 @@ async def store_unchecked(agent, rules):
     await agent.store.write(PutToken(TokenEntry(id="app", rules=rules)))
 
 
-@pytest.mark.slow
 async def test_rules_that_0_9_3_stored_keep_their_rights(agent):
     for rules in ACCEPTED_BY_0_9_3:
         await store_unchecked(agent, rules)
@@ -44,7 +45,6 @@ async def test_rules_that_0_9_3_stored_keep_their_rights(agent):
         assert (await agent.put("/v1/kv/secret?token=app")).status == 403, rules
 
 
-@pytest.mark.slow
 async def test_stored_rules_that_no_longer_parse_grant_nothing_until_they_are_updated(agent):
     await store_unchecked(agent, f"a = true{DENY}")  # 0.9.3 split `truekey` into two words
 

@@ -26,6 +26,8 @@ from tests.support.agents import running
 from tests.support.clients import ours, settings
 from tests.support.tls import Certificates
 
+pytestmark = pytest.mark.slow
+
 TLS = {"GRPCUseTLS": True}
 
 
@@ -139,7 +141,6 @@ async def test_odd_answers_give_a_result_and_no_log(message, output, caplog):
     assert (asyncio.current_task().cancelling(), caplog.text) == (0, "")
 
 
-@pytest.mark.slow
 async def test_checks_from_files_and_clients_survive_a_restart_beside_scripts_and_proxies(
     health, tmp_path, monkeypatch
 ):
@@ -175,7 +176,6 @@ async def test_checks_from_files_and_clients_survive_a_restart_beside_scripts_an
             assert await one.leave(45) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "output"),
     [
@@ -201,7 +201,6 @@ async def test_a_check_that_cannot_run_is_critical_at_once_and_after_a_restart(
         assert (check["Status"], check["Output"][: len(output)]) == ("critical", output)
 
 
-@pytest.mark.slow
 def test_the_agent_does_not_import_the_library_by_itself():
     code = "import sys, agent.daemon.run; sys.exit('grpclib' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)

@@ -161,7 +161,6 @@ async def test_an_unreachable_server_is_critical(ports) -> None:
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "data",
     [

@@ -15,6 +15,8 @@ from agent.process.programs import Leftovers
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
 
+pytestmark = pytest.mark.slow
+
 LONG = 60.0
 
 
@@ -61,7 +63,6 @@ async def test_stdin_is_empty() -> None:
     assert await shell("cat") == Result(Status.PASSING, "")
 
 
-@pytest.mark.slow
 async def test_a_timeout_kills_the_group_and_keeps_the_output(tmp_path: Path) -> None:
     stats: Counter[str] = Counter()
     file = tmp_path / "pid"
@@ -85,7 +86,6 @@ async def test_cancelling_a_check_kills_its_program(tmp_path: Path) -> None:
     await eventually(lambda: not is_alive(child))
 
 
-@pytest.mark.slow
 async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     found = await shell(f"setsid sleep 1000 & echo $! >{file}; wait", within=2)

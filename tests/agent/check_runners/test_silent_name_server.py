@@ -14,6 +14,8 @@ from agent.model.definitions import check_definition
 from agent.net.names import THREADS, Names
 from tests.support.agents import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def resolver(monkeypatch):
@@ -58,7 +60,6 @@ async def run():
     names.close()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["HTTP", "TCP"])
 async def test_localhost_passes_beside_any_number_of_hanging_lookups(resolver, run, kind):
     await asyncio.gather(*(run("TCP", f"n{number}.test", 0.01) for number in range(300)))

@@ -33,7 +33,6 @@ def fields(acl, token):
     return info["Name"], info["Type"], info["Rules"]
 
 
-@pytest.mark.slow
 def test_update_keeps_fields_that_are_not_given(acl, token):
     assert acl("update", "-type=management", token) == (0, "Token updated\n", "")
     assert fields(acl, token) == ("app", "management", RULES)

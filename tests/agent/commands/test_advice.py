@@ -12,6 +12,8 @@ from tests.agent.commands.fake_agent import Answer, member
 from tests.agent.released.machines import SERVER, WEB, new_machines
 from tests.support.rollouts import going_on
 
+pytestmark = pytest.mark.slow
+
 RUN_PROGRAM = "agent.watches.script.run_program"
 ROLL_OUT = "event -batch=1 -wait=5s deploy v2"
 
@@ -29,7 +31,6 @@ async def hang(*_, **__):
     return 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variable", "flag", "named"),
     [
@@ -48,7 +49,6 @@ def test_the_printed_resume_reaches_the_same_agent(machines, monkeypatch, variab
     assert [word for word in shlex.split(going_on(output)) if "http-addr" in word] == named
 
 
-@pytest.mark.slow
 def test_the_resume_in_json_leaves_the_agent_to_the_script(machines, monkeypatch):
     monkeypatch.setenv("CONSUL_HTTP_ADDR", "west:8500")
 
@@ -58,7 +58,6 @@ def test_the_resume_in_json_leaves_the_agent_to_the_script(machines, monkeypatch
     assert "west" not in json.loads(output[output.index("{\n") :])["Resume"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("handler", [hang, PermissionError(13, "Permission denied")])
 def test_only_a_handler_that_has_started_needs_more_time(machines, handler):
     with patch(RUN_PROGRAM, side_effect=handler):
@@ -68,7 +67,6 @@ def test_only_a_handler_that_has_started_needs_more_time(machines, handler):
     assert ("Repair the handler" in output) == (handler is not hang), output
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("form", "text"),
     [("text", "Stopped: 1 unconfirmed, 1 not started."), ("json", '"State": "silent"')],
@@ -96,7 +94,6 @@ def test_the_command_for_a_wan_member_keeps_prune(fake, gossip):
     assert "`gossip force-leave -prune -wan 'w 1.west'`" in err
 
 
-@pytest.mark.slow
 def test_the_name_of_a_saved_record_can_be_pasted(fake, gossip, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name, words in (("a b", "'a b'"), ("-a", "-- -a")):
@@ -104,7 +101,6 @@ def test_the_name_of_a_saved_record_can_be_pasted(fake, gossip, tmp_path, monkey
         assert gossip("record", "save", "--", name).out.endswith(f"gossip record replay {words}\n")
 
 
-@pytest.mark.slow
 def test_a_wan_join_at_a_client_is_sent_to_a_server_and_not_told_to_repeat(machines):
     machines.start("s1", **SERVER, datacenter="east")
 
@@ -114,7 +110,6 @@ def test_a_wan_join_at_a_client_is_sent_to_a_server_and_not_told_to_repeat(machi
     assert "repeat" not in said
 
 
-@pytest.mark.slow
 def test_a_datacenter_in_capitals_gets_its_lower_case_name_suggested(machines):
     machines.start("s1", **SERVER, datacenter="west_eu")
     command, hint = "event -name=x -datacenter=WEST_EU", 'did you mean "west_eu"?'

@@ -86,7 +86,6 @@ def secure(fake: FakeAgent, files: Path, request: pytest.FixtureRequest) -> Fake
     return fake
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("scheme", ["https://", "", "http://"])
 def test_both_ways_to_ask_for_tls_do_the_same(
     secure: FakeAgent, files: Path, gossip: Any, monkeypatch: pytest.MonkeyPatch, scheme: str

@@ -29,7 +29,6 @@ FLAG = {"bash": r"[' ]-([\w-]+)", "zsh": r"'\*?-([\w-]+)=?\[", "fish": r"(?m)^-o
 """Finds the names of the flags in those parts."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("words", "completed"),
     [

@@ -120,7 +120,6 @@ def test_non_finite_numbers_are_printed_as_text(gossip: Any) -> None:
     assert json.loads(out, parse_constant=pytest.fail)["messages"][0]["body"]["x"] == "nan"
 
 
-@pytest.mark.slow
 def test_no_input_crashes_the_command(gossip: Any) -> None:
     for first in range(256):
         for tail in ("", "00", "ff" * 9, "81a55365714e6f0c", "dfffffffff"):

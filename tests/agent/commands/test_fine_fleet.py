@@ -12,6 +12,8 @@ from tests.support.agents import running
 from tests.support.firing import fire
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 WEB = {"app": "web", "vsn": "2"}
 
 
@@ -54,7 +56,6 @@ async def test_a_retired_member_is_addressed_but_not_called_away(flags, capsys, 
     assert answer["Selection"]["Retired"] == ["retired"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("flags", [[], ["-batch=1", "-dry-run"]])
 async def test_only_another_retained_payload_gets_a_warning(flags, capsys, caplog, monkeypatch):
     monkeypatch.setattr("agent.commands.rollout.Interrupts", nullcontext)  # it runs in a thread

@@ -54,7 +54,6 @@ def contents(folder):
 PIECES = st.sampled_from(["${", "}", "$", "{", '"', "\\", "\n", "a", "true", "e", "\ue000", "#"])
 
 
-@pytest.mark.slow
 @given(st.text() | st.lists(PIECES).map("".join))
 def test_any_text_stays_text_in_hcl(text):
     values = {"tags": {text: text}, "list": [text, text]}
@@ -134,7 +133,6 @@ def test_a_repeat_keeps_the_target_of_a_key_that_is_a_symbolic_link(init, folder
     assert contents(folder) == before
 
 
-@pytest.mark.slow
 def test_a_run_can_be_repeated_after_any_of_its_files(init, folder):
     flags = (PROD, "-bind=127.0.0.1", "-ci=deploy", f"-notify={URL}", "-format=json")
     written = json.loads(init(*flags).out)["Written"]
@@ -208,7 +206,6 @@ def test_an_own_file_may_be_added_between_two_runs(init, folder):
     assert init(PROD).code == 0
 
 
-@pytest.mark.slow
 def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
     assert init(invited()).code == 0
     config, rotated = read(folder), new_key()
@@ -224,7 +221,6 @@ def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
     assert contents(folder) == before
 
 
-@pytest.mark.slow
 def test_a_certificate_is_renewed_beside_edited_files(init, folder):
     assert "add -datacenter" in init("-ci=deploy").err
     init(PROD, "-bind=127.0.0.1", "-ci=deploy")
@@ -328,7 +324,6 @@ def test_a_folder_may_be_meant_for_another_machine_so_it_gets_a_warning(init, in
     assert "only to this machine" in result.err
 
 
-@pytest.mark.slow
 def test_a_new_pool_names_the_secrets_of_an_image(init, folder, invited):
     flags = ("-bind=127.0.0.1", "-ci=deploy")
     assert "Kept" not in init(invited(), *flags).err + init(invited(), *flags).err

@@ -16,6 +16,8 @@ from agent.flags import parse_flags
 from agent.tls.https import names_in
 from tests.agent.commands.fake_agent import Answer
 
+pytestmark = pytest.mark.slow
+
 POOL = ("-datacenter=prod", "-bind=127.0.0.1")
 READS_CHECKS = r" service \"\" { policy = \"read\" }"
 
@@ -81,7 +83,6 @@ def test_a_unit_is_critical_unless_it_is_active_and_steady(
     assert (config.enable_local_script_checks, config.enable_script_checks) == (True, False)
 
 
-@pytest.mark.slow
 def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
     path = folder / "check-web.service.hcl"
     assert "is kept" not in init(*POOL, "-check=web").err
@@ -97,7 +98,6 @@ def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
     assert "NRestarts" in path.read_text()
 
 
-@pytest.mark.slow
 def test_report_checks_can_be_added_later_and_left_out_again(init, folder):
     init(*POOL)
 
@@ -150,7 +150,6 @@ def test_a_server_is_warned_of_missing_checks_only_if_it_deploys(init, handlers)
     assert (result.code, "no check" in result.err) == (0, bool(handlers))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("later", [("-ci=deploy",), (*POOL, "-root-only", "-ci=deploy")])
 def test_root_only_closes_local_access_and_admits_ci_later(init, folder, later):
     assert init(*POOL, "-root-only").code == 0

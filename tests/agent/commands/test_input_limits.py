@@ -4,6 +4,8 @@ import io
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 
 
@@ -22,7 +24,6 @@ class Endless(io.RawIOBase):
         return len(buffer)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "error"),
     [

@@ -12,6 +12,8 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, NEW_KEY
 from tests.support.notifying import WATCHFUL
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = encode_key(KEY), encode_key(NEW_KEY)
 BOTH = {OLD: 2, NEW: 2}
 
@@ -20,7 +22,6 @@ def methods(fake):
     return [request.method for request in fake.requests_for(PATH)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way_on", ["return", "force-leave", "force"])
 @pytest.mark.parametrize(("flag", "keys"), [("use", [NEW, OLD]), ("remove", [OLD])])
 async def test_each_way_past_a_member_that_is_down(gossip, flag, keys, way_on):
@@ -122,7 +123,6 @@ async def test_all_three_steps_succeed_without_the_member_list(gossip, prefix):
         assert ring(one) == [NEW]
 
 
-@pytest.mark.slow
 async def test_a_member_that_is_down_is_named_without_the_member_list(gossip):
     blocked = {"block_endpoints": ("/v1/agent",)}
     async with running("one", pool=WATCHFUL, encrypt=OLD, http_config=blocked) as one:

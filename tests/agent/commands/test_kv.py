@@ -149,6 +149,5 @@ def test_sessions_are_listed_shown_and_destroyed(gossip, session):
     assert "there is no session" in gossip("session", "info", session).err
 
 
-@pytest.mark.slow
 def test_disabled_acls_name_the_setting(gossip):
     assert "set acl_datacenter" in gossip("acl", "list").err

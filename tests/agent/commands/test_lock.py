@@ -49,7 +49,6 @@ def sessions(gossip, prefix):
     return [session["ID"] for session in listed if prefix in session["Name"]]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "code"),
     [
@@ -90,7 +89,6 @@ def test_another_limit_is_rejected(lock, gossip, prefix):
     assert "does not match lock use" in gossip("lock", prefix, "true").err
 
 
-@pytest.mark.slow
 def test_a_signal_ends_the_group_before_the_lock_is_released(lock, gossip, prefix):
     cleanup = f'"{sys.executable}" -m agent kv get -detailed {prefix}/.lock; exit'
     holder = lock(child=f"(trap '{cleanup}' TERM; sh -c 'echo; exec sleep 60' & wait) & wait")
@@ -102,7 +100,6 @@ def test_a_signal_ends_the_group_before_the_lock_is_released(lock, gossip, prefi
     assert gossip("lock", "-timeout=1ms", prefix, "true").code == 0
 
 
-@pytest.mark.slow
 def test_an_interrupted_waiter_destroys_its_session(lock, gossip, prefix):
     lock().stdout.readline()
     waiter = lock("-verbose")
@@ -112,7 +109,6 @@ def test_an_interrupted_waiter_destroys_its_session(lock, gossip, prefix):
     assert len(sessions(gossip, prefix)) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["-n=1", "-n=2"])
 def test_a_destroyed_session_ends_the_group(lock, gossip, prefix, flag):
     holder = lock(flag)
@@ -123,7 +119,6 @@ def test_a_destroyed_session_ends_the_group(lock, gossip, prefix, flag):
     assert not is_alive(worker)
 
 
-@pytest.mark.slow
 async def test_the_group_ends_when_the_command_is_killed(lock):
     holder = lock(child=STUBBORN)
     worker = int(holder.stdout.readline())
@@ -131,7 +126,6 @@ async def test_the_group_ends_when_the_command_is_killed(lock):
     await eventually(lambda: not is_alive(worker))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("paused", ["agent", "command"])
 async def test_the_group_ends_during_a_pause_longer_than_the_ttl(lock, server, paused):
     holder = lock("-ttl=2s", child=STUBBORN)
@@ -146,7 +140,6 @@ async def test_the_group_ends_during_a_pause_longer_than_the_ttl(lock, server, p
     assert "Lock lost" in holder.stderr.read()
 
 
-@pytest.mark.slow
 def test_a_child_may_run_longer_than_the_ttl(gossip, prefix):
     assert gossip("lock", "-ttl=2s", prefix, "sleep 2.5") == (0, "", "")
 

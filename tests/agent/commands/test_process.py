@@ -13,6 +13,8 @@ import pytest
 from tests import ROOT
 from tests.agent.commands.fake_agent import FakeAgent, event, member
 
+pytestmark = pytest.mark.slow
+
 HEAVY = {"aiohttp", "asyncio", "asyncio_dgram", "cryptography", "msgpack", "gossip", "dataclasses"}
 
 
@@ -83,7 +85,6 @@ def test_version_runs_as_a_module() -> None:
     assert result.stdout.startswith("gossip-agent v")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("argv", "code"),
     [
@@ -110,7 +111,6 @@ def test_members_exits_with_2_when_nothing_matches(fake: FakeAgent) -> None:
     assert run("members", address=fake.address).returncode == 2
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("argv", [["members"], ["events"], ["info"], ["event", "x"], ["join", "x"]])
 def test_short_commands_import_nothing_heavy(fake: FakeAgent, argv: list[str]) -> None:
     fake.members = [member("a")]
@@ -134,7 +134,6 @@ def test_short_commands_import_nothing_heavy(fake: FakeAgent, argv: list[str]) -
     assert not imported & HEAVY
 
 
-@pytest.mark.slow
 def test_a_watch_shows_a_change_when_it_happens_and_ends_with_0(
     fake: FakeAgent, watch: Follower
 ) -> None:
@@ -147,7 +146,6 @@ def test_a_watch_shows_a_change_when_it_happens_and_ends_with_0(
     assert watch.interrupt() == (0, "")
 
 
-@pytest.mark.slow
 def test_a_follower_shows_an_event_when_it_happens_and_ends_with_0(
     fake: FakeAgent, tail: Follower
 ) -> None:
@@ -158,7 +156,6 @@ def test_a_follower_shows_an_event_when_it_happens_and_ends_with_0(
     assert tail.interrupt() == (0, "")
 
 
-@pytest.mark.slow
 def test_a_closed_pipe_ends_the_command_cleanly(fake: FakeAgent) -> None:
     fake.members = [member(f"node{number}") for number in range(5000)]
     with subprocess.Popen(
@@ -177,7 +174,6 @@ def test_a_closed_pipe_ends_the_command_cleanly(fake: FakeAgent) -> None:
         assert process.stderr.read() == ""
 
 
-@pytest.mark.slow
 def test_a_follower_ends_when_its_pipe_is_closed(fake: FakeAgent, tail: Follower) -> None:
     fake.add_event(event(1))
     assert tail.line()
@@ -189,7 +185,6 @@ def test_a_follower_ends_when_its_pipe_is_closed(fake: FakeAgent, tail: Follower
     assert tail.process.stderr.read() == ""
 
 
-@pytest.mark.slow
 def test_text_that_the_terminal_lacks_is_escaped(fake: FakeAgent) -> None:
     fake.members = [member("w\u00e9b")]
     done = subprocess.run(

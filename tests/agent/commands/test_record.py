@@ -16,6 +16,8 @@ from simulations.__main__ import main as simulations
 from simulations.local.wait import eventually
 from tests.agent.commands.fake_agent import Answer
 
+pytestmark = pytest.mark.slow
+
 KEY = b"sixteen byte key"
 SETTINGS = {
     "encrypt": b64encode(KEY).decode(),
@@ -84,7 +86,6 @@ def test_flags_choose_what_the_file_reveals(gossip, replay, tmp_path, flags, kep
     assert "Exact" in replay(tmp_path / "a")[1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["-wan", "-anonymous"]])
 @pytest.mark.usefixtures("incident")
 def test_the_record_replays_in_a_fresh_process(gossip, tmp_path, flags):

@@ -134,7 +134,6 @@ async def test_asking_again_does_not_excuse_a_member_that_left_during_its_run(po
     assert (status, "- left web-2 it left after the last event was fired" in lines) == (2, True)
 
 
-@pytest.mark.quick
 async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events_are_gone(pool):
     command = f"{ROLL} -id={uuid4()} deploy bad"
     rollout = await busy(pool, "web-1", command)
@@ -248,7 +247,6 @@ async def test_a_rolling_reboot_includes_the_agent_that_the_command_uses(pool):
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
 
 
-@pytest.mark.quick
 async def test_a_new_machine_gets_a_rollout_only_once_it_has_succeeded(pool):
     assert (await pool.run(f"{ROLL} -retain deploy v1"))[0] == 0
     (pool.folder / "web-1.broken").touch()
@@ -267,7 +265,6 @@ async def test_a_new_machine_gets_a_rollout_only_once_it_has_succeeded(pool):
     assert ran(pool) == ["v1 bad v2", "v1 v2", "v1 v2"]
 
 
-@pytest.mark.quick
 async def test_a_colleague_finds_the_options_and_resumes_with_the_id_alone(pool):
     ident = uuid4()
     await pool.run("gossip maint -enable", "web-2")

@@ -149,7 +149,6 @@ async def test_a_healthy_fleet_gets_no_warning(fleet):
     assert "Warning" not in text
 
 
-@pytest.mark.quick
 async def test_members_without_a_check_pass_with_a_warning_beside_done(bare):
     await bare.register("w2")
     await bare.agents["w3"].put("/v1/agent/maintenance?enable=true")
@@ -285,7 +284,6 @@ async def test_an_earlier_batch_that_turns_critical_stops_the_rollout(fleet, lat
     assert 'earlier batches  w1 unhealthy: check "service:web" is critical' in text
 
 
-@pytest.mark.quick
 async def test_the_rollout_goes_on_after_a_recovery_within_the_wait(fleet):
     fleet.on_deploy["w1"] = lambda: fleet.sicken("w1", after=7, lasting=20)
     began = {}

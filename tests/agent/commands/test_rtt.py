@@ -156,7 +156,6 @@ def test_a_malformed_coordinate_response_is_an_error(
     assert err.startswith(f"Error getting coordinates: the answer of http://{fake.address} ")
 
 
-@pytest.mark.slow
 def test_it_loads_neither_asyncio_nor_the_wires_codec(fake: FakeAgent) -> None:
     fake.answer(NODES, Answer.of([entry("a"), entry("b")]))
     program = (

@@ -94,7 +94,6 @@ async def test_a_blocking_read_learns_at_once_that_a_restore_undid_a_write(data,
         assert (await store.write(put("k", b"newer"))).index == await waiting > lost
 
 
-@pytest.mark.slow
 async def test_indexes_rise_however_often_and_in_whatever_order_backups_are_restored(
     data, tmp_path
 ):

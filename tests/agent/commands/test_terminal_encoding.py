@@ -12,6 +12,8 @@ from tests import ROOT
 from tests.agent.commands.fake_agent import member
 from tests.support.prerequisites import require_program
 
+pytestmark = pytest.mark.slow
+
 LATIN_1 = {"LC_CTYPE": "latin"}
 
 
@@ -46,7 +48,6 @@ def members(fake, locales):
     return run
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("variables", "name"),
     [
@@ -69,6 +70,5 @@ def test_a_terminal_gets_the_encoding_of_its_locale(members, variables, name):
     assert name in shown
 
 
-@pytest.mark.slow
 def test_a_pipe_gets_utf8(members):
     assert "wéb-配".encode() in members(LATIN_1, subprocess.PIPE)

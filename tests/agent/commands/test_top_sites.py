@@ -71,7 +71,6 @@ def fail(model, name, node):
     model.receive("site", (model.sites[name], "critical", Answer.of([check(node)], 100, at)))
 
 
-@pytest.mark.slow
 async def test_twenty_datacenters_fit_with_the_worst_first_and_names_as_text():
     model = await model_with(
         *(Datacenter(f"dc{n:02}", "alive") for n in range(19)),
@@ -134,7 +133,6 @@ async def test_a_datacenter_that_was_lost_starts_without_nodes():
     assert model.sites == {"west": Site()}
 
 
-@pytest.mark.slow
 async def test_only_a_live_screen_reads_another_datacenter(capsys):
     async with server("one", "dc1") as web, server("two", "dc2", bootstrap=True) as far:
         await join_wan(far, web)

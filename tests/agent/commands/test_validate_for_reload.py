@@ -15,6 +15,8 @@ from tests import ROOT
 from tests.support.agents import running
 from tests.support.tls import Certificates
 
+pytestmark = pytest.mark.slow
+
 UNIT = (ROOT / "docs/examples/gossip-agent.service").read_text()
 HTTPS = """
 ports { https = 8501 }

@@ -17,6 +17,8 @@ from tests.agent.commands.test_process import ROOT, environment
 from tests.support.agents import eventually
 from tests.support.processes import is_alive
 
+pytestmark = pytest.mark.slow
+
 type Run = Callable[..., tuple[int, str, str]]
 type Follower = Callable[..., subprocess.Popen[str]]
 
@@ -97,7 +99,6 @@ def test_the_first_request_is_not_retried(fake: FakeAgent, gossip: Any) -> None:
 # Handlers
 
 
-@pytest.mark.slow
 def test_a_handler_gets_json_in_a_line_and_the_index(fake: FakeAgent, gossip_process: Run) -> None:
     fake.add_event(event(1, payload=b"x"))
     code, out, err = gossip_process("-type=event", *FAIL)
@@ -107,7 +108,6 @@ def test_a_handler_gets_json_in_a_line_and_the_index(fake: FakeAgent, gossip_pro
     assert (code, err) == (1, "Error executing handler: exit status 3\n")
 
 
-@pytest.mark.slow
 def test_the_handler_runs_in_a_shell_unless_shell_is_false(
     fake: FakeAgent, gossip_process: Run
 ) -> None:
@@ -128,7 +128,6 @@ def test_the_users_shell_is_used(
     assert gossip_process("-type=event", "do", "it")[1] == "mine -c do it\n"
 
 
-@pytest.mark.slow
 def test_a_handler_that_cannot_be_started_or_is_killed_ends_the_watch(
     fake: FakeAgent, gossip_process: Run
 ) -> None:
@@ -139,7 +138,6 @@ def test_a_handler_that_cannot_be_started_or_is_killed_ends_the_watch(
     assert (code, err) == (1, "Error executing handler: signal 9\n")
 
 
-@pytest.mark.slow
 def test_a_handler_need_not_read_its_input(fake: FakeAgent, gossip_process: Run) -> None:
     fake.set_members(*(member(f"node-{number}", text="x" * 200) for number in range(1000)))
     found = gossip_process("-type=members", "echo done; exit 3")
@@ -201,7 +199,6 @@ def test_an_agent_that_refuses_a_later_request_ends_the_watch(fake: FakeAgent, g
     )
 
 
-@pytest.mark.slow
 def test_each_change_is_delivered_until_the_watch_is_interrupted(
     fake: FakeAgent, follower: Follower, tmp_path: Path
 ) -> None:
@@ -225,7 +222,6 @@ def test_each_change_is_delivered_until_the_watch_is_interrupted(
     assert process.wait(10) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_the_end_of_the_watch_ends_its_handler(
     fake: FakeAgent, follower: Follower, tmp_path: Path, number: signal.Signals
@@ -239,7 +235,6 @@ def test_the_end_of_the_watch_ends_its_handler(
         os.kill(handler, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handler", "number"),
     [("{} | cat", signal.SIGTERM), ("{}; true", signal.SIGINT), ("{} >/dev/null", signal.SIGHUP)],
@@ -255,8 +250,7 @@ def test_the_end_of_the_watch_ends_the_processes_below_its_shell(
     wait_for(lambda: not is_alive(below))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("twice", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("twice", [True, False])
 def test_a_process_that_survives_sigterm_and_its_shell_is_killed(
     fake: FakeAgent, follower: Follower, tmp_path: Path, twice: bool
 ) -> None:

@@ -17,6 +17,8 @@ from gossip.wire.keyring import encode_key
 from tests.agent.released.machines import SERVER, new_machines
 from tests.support.agent_process import started
 
+pytestmark = pytest.mark.slow
+
 KEY = encode_key(b"k" * 32)
 REFUSAL = "without a gossip key, anybody who reaches this machine could join"
 LOST = "pool last ran with a gossip key"
@@ -232,7 +234,6 @@ def refusal_of(agent, path):
         return answer.read().decode()
 
 
-@pytest.mark.slow
 def test_a_lone_server_stays_on_loopback_until_its_restart(ports, monkeypatch, request):
     folder = Path.cwd()
     monkeypatch.chdir(request.config.rootpath)  # so that the child finds this build

@@ -8,6 +8,8 @@ import pytest
 from agent.config.parse import parse
 from tests.support import agents
 
+pytestmark = pytest.mark.slow
+
 FLAGS = "-node=one", "-bind=127.0.0.1", "-http-port=0", "-serf-lan-port=0"
 
 

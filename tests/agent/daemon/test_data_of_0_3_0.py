@@ -14,6 +14,8 @@ from tests import ROOT
 from tests.support.agent_process import started
 from tests.support.agents import eventually
 
+pytestmark = pytest.mark.slow
+
 SAMPLE = ROOT / "tests/data/agent-0.3.0"
 EVENTS = ["one", "two", "burst", "burst", "burst", "interrupted", "waiting"]
 SOON_AFTER = """
@@ -31,7 +33,6 @@ def test_the_snapshot_opens():
     assert (snapshot.event_clock, snapshot.query_clock, snapshot.skipped) == (8, 1, 0)
 
 
-@pytest.mark.slow
 async def test_the_log_opens_and_handlers_resume_at_their_cursors(tmp_path, monkeypatch):
     # Without the snapshot, because the ports in it may now belong to other programs.
     shutil.copytree(SAMPLE, tmp_path, ignore=shutil.ignore_patterns("serf"), dirs_exist_ok=True)

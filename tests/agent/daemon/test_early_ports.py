@@ -62,7 +62,6 @@ def test_sigterm_ends_an_agent_that_loads_as_process_1():
             unshare.kill()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("value", "status"), [("", -signal.SIGTERM), ("1", 0)])
 def test_another_process_dies_by_an_early_sigterm_unless_the_variable_is_set(value, status):
     command = ["env", f"GOSSIP_EARLY_SIGTERM={value}", *LOADING_AGENT]

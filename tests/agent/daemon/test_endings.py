@@ -86,8 +86,17 @@ async def test_a_step_that_raises_skips_no_other(matrix):
     assert await matrix.fail_steps() > 50
 
 
+once_and_again = pytest.mark.parametrize("again", [False, True], ids=["once", "again"])
+
+
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("again", [False, True], ids=["once", "again"])
-@pytest.mark.parametrize("cells", ["cancel_starts", "cancel_stops"])
-async def test_a_cancel_at_each_wait_and_step_leaves_nothing(matrix, cells, again):
-    assert await getattr(matrix, cells)(again=again) > 10
+@once_and_again
+async def test_a_cancel_at_each_wait_of_a_start_leaves_nothing(matrix, again):
+    assert await matrix.cancel_starts(again=again) > 10
+
+
+@pytest.mark.search(matrix=["client", "sqlite"], again=[False])
+@pytest.mark.timeout(300)
+@once_and_again
+async def test_a_cancel_at_each_wait_and_step_of_a_stop_leaves_nothing(matrix, again):
+    assert await matrix.cancel_stops(again=again) > 10

@@ -18,6 +18,8 @@ from agent.config.schema import Ports
 from tests.agent.daemon.test_reload import reloadable
 from tests.support.agents import agent_config, running
 
+pytestmark = pytest.mark.slow
+
 SECRET = "s3cret with some spaces"
 PORTS = Ports(http=0, serf_lan=0)
 DNS = {"ports": replace(PORTS, dns=0)}

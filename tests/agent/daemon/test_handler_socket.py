@@ -10,6 +10,8 @@ import pytest
 from agent.daemon.handler_socket import VARIABLE, serve_handlers
 from agent.process.programs import child_environment
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("data_dir", [None, Path("long" * 30)])
 async def test_a_temporary_folder_replaces_an_unusable_data_directory(one, monkeypatch, data_dir):

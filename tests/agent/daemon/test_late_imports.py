@@ -20,6 +20,8 @@ from gossip.wire.keyring import encode_key
 from tests.support.agent_process import WITHOUT_UVLOOP, client, started
 from tests.support.tls import Certificates
 
+pytestmark = pytest.mark.slow
+
 COMMAND = "import sys\nfrom agent.cli import main\nsys.exit(main(['agent', *sys.argv[1:]]))\n"
 NO_IMPORTS = """
 import errno, os, sys
@@ -102,7 +104,7 @@ def until_ran(path, line):
     ("role", "loop"),
     [
         pytest.param([], WITHOUT_UVLOOP, id="client"),
-        pytest.param(["-server", "-bootstrap"], "", id="server-on-uvloop", marks=pytest.mark.slow),
+        pytest.param(["-server", "-bootstrap"], "", id="server-on-uvloop"),
     ],
 )
 def test_the_main_job_imports_nothing(tmp_path, role, loop):
@@ -137,7 +139,6 @@ def test_the_main_job_imports_nothing(tmp_path, role, loop):
     assert status == 0
 
 
-@pytest.mark.slow
 def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path):
     switch, tls = tmp_path / "switch", Certificates(tmp_path).server()
     settings = {
@@ -172,7 +173,6 @@ def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path
     assert (statuses, status) == ([200, 403, 403, 200, 200], 0)
 
 
-@pytest.mark.slow
 def test_a_fire_reaches_every_datacenter_although_imports_fail(tmp_path):
     switch, key = tmp_path / "switch", f"-encrypt={encode_key(b'k' * 32)}"
     options = {"before": NO_IMPORTS.format(switch=str(switch)), "code": COMMAND}

@@ -11,6 +11,8 @@ import pytest
 from tests.support.agent_process import client, started
 from tests.support.agents import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def manager(monkeypatch):
@@ -39,7 +41,6 @@ def waiting(manager):
     return messages
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("by_signal", [True, False])
 def test_ready_needs_neither_a_retried_seed_nor_a_leader(manager, closed_port, tmp_path, by_signal):
     with started(*client(tmp_path, f"-retry-join={closed_port}")) as agent:
@@ -55,7 +56,6 @@ def test_ready_needs_neither_a_retried_seed_nor_a_leader(manager, closed_port, t
     assert waiting(manager) == [b"STOPPING=1"]
 
 
-@pytest.mark.slow
 def test_an_agent_whose_join_fails_is_never_ready(manager, closed_port, tmp_path):
     with started(*client(tmp_path, f"-join={closed_port}")) as agent:
         assert agent.end()[0] == 1
@@ -76,7 +76,6 @@ async def test_programs_do_not_inherit_the_socket(manager, tmp_path):
     assert lines[0] == "socket="
 
 
-@pytest.mark.slow
 def test_ready_is_sent_when_a_full_queue_has_room_again(manager, tmp_path):
     with suppress(BlockingIOError):
         while True:  # a new sender each time, so that the receiver's queue is what fills
@@ -93,7 +92,6 @@ def test_ready_is_sent_when_a_full_queue_has_room_again(manager, tmp_path):
     assert waiting(manager) == [b"STOPPING=1"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["x", "x" * 200], ids=["missing", "too long"])
 def test_an_unusable_socket_only_causes_a_warning(monkeypatch, tmp_path, name):
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / name))

@@ -22,6 +22,8 @@ from tests.support import internals
 from tests.support.agent_process import client, started
 from tests.support.agents import WAN, TestAgent, eventually, running
 
+pytestmark = pytest.mark.slow
+
 HOURS = 3600.0
 NOWHERE = "127.0.0.1:1"
 
@@ -58,7 +60,6 @@ async def test_an_unchanged_configuration_names_nothing_and_changes_nothing() ->
         assert one.agent.cluster.members_version == version
 
 
-@pytest.mark.slow
 async def test_http_rules_and_limits_are_reloaded() -> None:
     async with running() as one:
         held = await asyncio.open_connection("127.0.0.1", one.port)
@@ -114,7 +115,6 @@ async def test_tokens_and_signal_settings_are_reloaded() -> None:
         assert "secret" not in (await one.get("/v1/agent/self")).text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", ["start_join", "retry_join"])
 async def test_new_addresses_are_joined_at_once_even_with_existing_members(key: str) -> None:
     async with running("one") as one, running("two") as two, running("three") as three:
@@ -126,7 +126,6 @@ async def test_new_addresses_are_joined_at_once_even_with_existing_members(key: 
         assert one.agent.seeds.addresses == (two.gossip,)
 
 
-@pytest.mark.slow
 async def test_new_servers_are_joined_in_the_wan_pool() -> None:
     async with running("one", **WAN) as one, running("two", datacenter="dc2", **WAN) as two:
         assert await reload(one, start_join_wan=(two.wan_gossip,)) == []
@@ -315,7 +314,6 @@ async def test_a_reload_goes_on_without_its_client() -> None:
 # A process
 
 
-@pytest.mark.slow
 def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"retry_join": ["127.0.0.1:1"], "log_level": "INFO"}')
@@ -350,7 +348,6 @@ def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
     assert "t0psecret" not in "\n".join([*agent.lines, out])
 
 
-@pytest.mark.slow
 def test_other_signals_do_not_wait_for_a_reload(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text("{}")
@@ -380,7 +377,6 @@ def open_when_read(fifo: Path) -> int:
             time.sleep(0.01)
 
 
-@pytest.mark.slow
 def test_identical_handlers_are_named_at_the_start_and_at_a_reload(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"event_handlers": ["user:a=true", "user:a=true", "user:b=true"]}')
@@ -396,7 +392,6 @@ def test_identical_handlers_are_named_at_the_start_and_at_a_reload(tmp_path: Pat
     assert [log.count(f"identical handlers for 'user:{name}'") for name in "ab"] == [1, 1]
 
 
-@pytest.mark.slow
 def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"ui": false}')

@@ -14,6 +14,8 @@ from agent.local import files
 from gossip.errors import GossipError
 from tests.support.agents import eventually, running
 
+pytestmark = pytest.mark.slow
+
 TTL = {"Name": "beat", "TTL": "1h"}
 SCRIPT = {"Name": "job", "Args": ["true"], "Interval": "1h"}
 IN_FILE = parse(["-dev", '-hcl=service { name="web" } check { name="beat" ttl="1h" }'])

@@ -13,6 +13,8 @@ from tests.support.agents import agent_config, eventually, running
 from tests.support.handlers import handling
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.slow
+
 RPC = {"rpc_addr": "127.0.0.1:1", "rpc_auth": "the-rpc-key"}
 FILES = 'ca_file="ca" cert_file="cert" key_file="key"'
 HTTPS = FILES + " ports { https=8501 }"
@@ -140,7 +142,6 @@ async def test_opened_protections_and_dropped_events_come_before_lesser_warnings
     assert warning.endswith("; first; the agent's log has 2 more")
 
 
-@pytest.mark.slow
 async def test_a_member_event_counts_only_while_it_waits():
     handlers = "member-join=sleep 600", "member-join,member-update=sleep 601"
     async with running() as one, handling(one, *handlers, "member-update=true") as watches:

@@ -11,6 +11,8 @@ from gossip.handlers.runner import GRACE
 from simulations.virtual import VirtualLoop
 from simulations.virtual_agent import VirtualAgent, config_from_flags, simulated_system
 
+pytestmark = pytest.mark.slow
+
 DOCKERS_PATIENCE = 10.0
 WAN_LEAVE = 3.0
 """Seconds more for a server that is told to leave. It does so in one pool after the other."""
@@ -84,7 +86,6 @@ async def seconds_of_the_stop(site, *, server, leaves):
     return site.loop.time() - began
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("leaves", [True, False], ids=["leave", "stop"])
 @pytest.mark.parametrize("server", [False, True], ids=["client", "server"])
 def test_silent_peers_and_a_stuck_handler_leave_time_for_the_warning(tmp_path, server, leaves):

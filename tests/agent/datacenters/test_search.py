@@ -8,6 +8,8 @@ from tests.agent.datacenters.__main__ import main
 from tests.agent.datacenters.stage import new_stage, play
 from tests.agent.datacenters.story import Story
 
+pytestmark = pytest.mark.slow
+
 CUT = ("cut", "e", "w")
 HEAL = ("heal",)
 JOB = ("fire", "e1", "job")
@@ -44,20 +46,18 @@ FAULTS = {
 }
 
 
+@pytest.mark.search(seed=[1, 2, 11, 12])
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 17))
 def test_no_rule_is_broken(seed):
     assert main([f"-seed={seed}"]) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_story_of_a_fault_is_right(fault):
     assert play(FAULTS[fault][1]).judge.violations == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_planted_fault_breaks_its_rule(fault, monkeypatch):
     rule, story, replacement = FAULTS[fault]
@@ -79,7 +79,6 @@ def test_an_expected_site_counts_for_events_until_it_is_retired_but_not_for_the_
         assert stage.sites.rotate("e0")[0] == 0
 
 
-@pytest.mark.slow
 def test_a_server_that_misses_a_seed_installs_no_key_until_the_seed_is_removed():
     with new_stage(Story()) as stage:
         sites = stage.sites
@@ -99,7 +98,6 @@ def test_a_server_that_misses_a_seed_installs_no_key_until_the_seed_is_removed()
         assert "Warning" not in stage.fire("e1", "job").answer
 
 
-@pytest.mark.slow
 def test_the_retry_of_an_event_that_all_sites_have_replaced_fails_only_if_they_differ():
     with new_stage(Story()) as stage:
         stage.take(*DEPLOY)
@@ -112,7 +110,6 @@ def test_the_retry_of_an_event_that_all_sites_have_replaced_fails_only_if_they_d
     assert stage.judge.violations == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", ["wait=30s", "receipts&wait=30s"])
 def test_an_event_outlasts_a_cut_within_its_wait(options):
     with new_stage(Story()) as stage:
@@ -122,7 +119,6 @@ def test_an_event_outlasts_a_cut_within_its_wait(options):
         assert stage.fire("e1", "job", options).status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("agent", ["e0", "e1"])
 def test_an_unanswered_event_for_one_site_may_have_been_fired(agent):
     with new_stage(Story()) as stage:
@@ -133,14 +129,12 @@ def test_an_unanswered_event_for_one_site_may_have_been_fired(agent):
     assert (status, body.count(b"may have been fired")) == (500, 1)
 
 
-@pytest.mark.slow
 def test_a_split_is_reported_although_a_third_site_uses_up_the_wait():
     steps = [CUT, DEPLOY, HEAL, DEPLOY, ("cut", "e", "n"), ("retry", "e1", 1)]
 
     assert play(Story(steps, "ewn")).judge.violations == []
 
 
-@pytest.mark.slow
 def test_a_dead_server_leaves_time_for_the_next_one_of_its_site(monkeypatch):
     with new_stage(Story()) as stage:
         stage.down("w1", "power")
@@ -154,7 +148,6 @@ def test_a_dead_server_leaves_time_for_the_next_one_of_its_site(monkeypatch):
         assert stage.fire("e1", "job", "wait=5s").status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("days", "expired"), [(0.5, 0), (2, 1)])
 def test_an_end_waits_for_a_day_while_its_sender_is_off(days, expired):
     lost = ("down", "w0", "kill"), ("wait", 70), ("retire", "e", "w")

@@ -11,7 +11,7 @@ from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire
 from tests.support.machines import slow_disks
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 WORKERS = Workers(range(17950, 17954))
 
 
@@ -54,7 +54,6 @@ async def pool():
 either_outcome = pytest.mark.parametrize(("fails", "state"), [(True, "failed"), (False, "handled")])
 
 
-@pytest.mark.sampled
 @either_outcome
 @pytest.mark.parametrize("query", ["", "serf", "where=app=web", "retain", "retain&where=app=web"])
 async def test_a_member_that_leaves_at_once_has_its_outcome(pool, query, fails, state):
@@ -67,7 +66,6 @@ async def test_a_member_that_leaves_at_once_has_its_outcome(pool, query, fails, 
     assert (is_complete, states["leaver"]) == (not fails, state)
 
 
-@pytest.mark.slow
 @either_outcome
 @pytest.mark.parametrize("leaver", [0, 9], ids=["first part", "last part"])
 async def test_so_has_one_in_a_selection_of_several_parts(pool, leaver, fails, state):
@@ -84,7 +82,6 @@ async def test_so_has_one_in_a_selection_of_several_parts(pool, leaver, fails, s
     assert is_complete != fails
 
 
-@pytest.mark.slow
 async def test_a_leaver_that_the_event_does_not_select_is_omitted(pool):
     other = await pool.start("other")
     await pool.start("chosen")
@@ -105,7 +102,6 @@ async def planned(pool):
     return {name: one["Status"] for name, one in answer.json["Members"].items()}
 
 
-@pytest.mark.slow
 async def test_a_machine_that_left_is_away_and_a_worker_that_left_is_not(pool):
     await pool.start("web")
     for name, workers in (("machine", None), ("job", WORKERS)):
@@ -121,7 +117,6 @@ async def test_a_machine_that_left_is_away_and_a_worker_that_left_is_not(pool):
     assert pool.agent.agent.cluster.config.tombstone_timeout == 24 * 3600
 
 
-@pytest.mark.slow
 async def test_a_new_agent_also_omits_a_worker_that_left_before_its_start(pool):
     for name, workers in (("machine", None), ("job", WORKERS)):
         await (await pool.start(name, workers=workers)).close()
@@ -134,7 +129,6 @@ async def test_a_new_agent_also_omits_a_worker_that_left_before_its_start(pool):
     assert answer["Selection"]["Away"] == ["machine"]
 
 
-@pytest.mark.slow
 async def test_a_repeat_counts_a_worker_that_left_in_its_handler(pool):
     await pool.start("web")
     await pool.start("job", leaves=True, runs=600, workers=WORKERS)
@@ -145,7 +139,6 @@ async def test_a_repeat_counts_a_worker_that_left_in_its_handler(pool):
     assert first == repeat == (False, {"agent": "received", "job": "left", "web": "handled"})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("selector", ["where=app=web", "member=job"])
 async def test_a_repeat_selects_as_the_first_did_although_a_worker_has_left(pool, selector):
     await (await pool.start("earlier", workers=WORKERS)).close()
@@ -159,7 +152,6 @@ async def test_a_repeat_selects_as_the_first_did_although_a_worker_has_left(pool
     assert (repeat["Differs"], repeat["Selection"]) == ([], first["Selection"])
 
 
-@pytest.mark.slow
 async def test_a_worker_that_has_left_is_away_for_a_request_that_names_it(pool):
     await (await pool.start("job", workers=WORKERS)).close()
 

@@ -13,6 +13,8 @@ from tests.support.counted_work import calls_of
 from tests.support.firing import fire
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 
 def common_start(names):
     columns = takewhile(lambda column: len(set(column)) == 1, zip(*names, strict=False))
@@ -61,7 +63,6 @@ async def test_a_filter_does_not_quote_name_by_name():
     assert await calls_of(build) < 2 * len(names)
 
 
-@pytest.mark.slow
 async def test_a_fire_sorts_its_names_and_searches_for_their_filters_once(monkeypatch):
     searches, keys = [], []
     monkeypatch.setattr(
@@ -75,7 +76,6 @@ async def test_a_fire_sorts_its_names_and_searches_for_their_filters_once(monkey
     assert (len(searches), len(keys)) == (1, 300)
 
 
-@pytest.mark.slow
 async def test_the_parts_wait_for_the_disk_together_before_the_answer(monkeypatch):
     async with invented() as (agent, others):
         others.join(*(f"web-{number}" for number in range(500)), tags={"app": "web", "vsn": "2"})

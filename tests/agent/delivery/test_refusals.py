@@ -46,8 +46,8 @@ def has_run(machines, payload):
 # Used IDs
 
 
-@pytest.mark.parametrize("at", [pytest.param("new", marks=pytest.mark.quick), "db"])
-@pytest.mark.parametrize("flags", [pytest.param("-handled", marks=pytest.mark.quick), ""])
+@pytest.mark.parametrize("at", ["new", "db"])
+@pytest.mark.parametrize("flags", ["-handled", ""])
 def test_another_payload_is_refused_and_a_new_id_fires_it(pool, at, flags):
     pool.gossip("web-1", f"{EVENT} {flags} deploy v1")
     add_newcomer(pool)
@@ -228,7 +228,7 @@ def alike(machines):
 @pytest.mark.parametrize(
     ("others", "flag", "exactly", "loosely"),
     [
-        pytest.param("", "-node=web-1", {"web-1"}, {"web-1", "web-10"}, marks=pytest.mark.quick),
+        ("", "-node=web-1", {"web-1"}, {"web-1", "web-10"}),
         ("-node=db", "-node=web-1", {"db", "web-1"}, {"db", "web-1", "web-10"}),
         ("-batch=1", "-tag=env=prod", {"web-1"}, {"web-1", "web-10"}),
         ("", "-tag=apps=web", {"db", "web-1"}, {"db", "web-1", "web-10"}),

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.agents import eventually, running
 
-pytestmark = [pytest.mark.virtual_time, pytest.mark.slow]
+pytestmark = pytest.mark.virtual_time
 
 
 @pytest.mark.parametrize("older", [1, 2])

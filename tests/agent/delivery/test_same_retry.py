@@ -13,7 +13,7 @@ AGENTS = "web-2", "runner"
 MANY = "&".join(f"member=other-{number}" for number in range(12))
 
 
-@pytest.fixture(params=[pytest.param("this release", marks=pytest.mark.quick), "0.9.9"])
+@pytest.fixture(params=["this release", "0.9.9"])
 def machines(request, monkeypatch):
     """The witnesses answer as this release does, or with only the fields that 0.9.9 has."""
     report = Retries.report
@@ -48,7 +48,6 @@ def add_newcomers(machines, *names):
     machines.wait(5)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "running"),
     [

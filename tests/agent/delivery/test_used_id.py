@@ -30,7 +30,6 @@ def retained(machines):
     return machines.get("new", "/v1/event/receipts/deploy")["Retained"]
 
 
-@pytest.mark.quick
 def test_another_payload_is_refused(machines):
     fire_at_canary(machines, "v1")
 

@@ -104,7 +104,6 @@ def before_fire(request):
     return get_lists if request.param == "later fire" else lambda _machines: None
 
 
-@pytest.mark.quick
 def test_an_id_that_lingers_only_at_a_distant_member_is_refused(machines, before_fire):
     start_pool(machines, newer=("near",), event_retention=60.0)
     machines.wait(70)
@@ -274,7 +273,7 @@ def test_an_agent_asks_nobody_at_rest_and_nobody_about_a_new_id(machines, asked)
     assert asked == []
 
 
-@pytest.mark.parametrize("trouble", [pytest.param(cut_power, marks=pytest.mark.quick), move_away])
+@pytest.mark.parametrize("trouble", [cut_power, move_away])
 def test_a_witness_that_has_listed_its_ids_delays_no_fire(machines, trouble):
     start_pool(machines, older=("a", "b"))
     get_lists(machines)

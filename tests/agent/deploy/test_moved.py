@@ -36,7 +36,6 @@ def objections(pool, selector=""):
     return {name: (one["State"], one.get("Problem", "")) for name, one in wrong.items()}
 
 
-@pytest.mark.quick
 def test_it_must_agree_with_the_others_under_the_selector_of_its_run():
     with encrypted_pool() as pool:
         pool.deploy("v1", to="web")

@@ -5,8 +5,9 @@ import pytest
 from tests.support.counted_work import calls_of
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize(("members", "events"), [(400, 0), (0, 400)])
 @pytest.mark.parametrize("name", ["one", "gone"])
 async def test_other_members_and_other_events_cost_nothing(name, members, events):

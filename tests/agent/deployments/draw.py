@@ -21,12 +21,12 @@ from tests.agent.deployments.troubles import HEALTHY, TROUBLES, Trouble
 from tests.agent.deployments.versions import BROKEN, LATE, SICK, SUFFIXES
 from tests.agent.incidents.plan import DAYS
 
-__all__ = ["CI_SEEDS", "FEATURES", "draw"]
+__all__ = ["FEATURES", "SEARCH_SEEDS", "draw"]
 
 type _Steps = Iterator[Step]
 
-CI_SEEDS = 54
-"""CI plays the seeds from 1 to this."""
+SEARCH_SEEDS = 54
+"""The full search has the seeds from 1 to this."""
 ROUNDS = 3
 """Each has a few actions, and ends with a calm."""
 ROLLOUTS = 4

@@ -14,7 +14,7 @@ from pkgutil import resolve_name
 from typing import Any
 lazy from collections.abc import Iterator
 
-from tests.agent.deployments.draw import CI_SEEDS, draw
+from tests.agent.deployments.draw import SEARCH_SEEDS, draw
 from tests.agent.deployments.story import play
 
 __all__ = ["MUTANTS", "Mutant"]
@@ -142,7 +142,7 @@ def main() -> int:
     """Print a seed that catches each mutant, trying the recorded one first."""
     status = 0
     for mutant in MUTANTS:
-        seeds = (mutant.seed, *range(1, CI_SEEDS + 1))
+        seeds = (mutant.seed, *range(1, SEARCH_SEEDS + 1))
         catches = (f"seed {seed}: {one}" for seed in seeds for one in _new_violations(mutant, seed))
         catch = next(catches, None)
         status |= catch is None

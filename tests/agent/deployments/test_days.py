@@ -16,6 +16,8 @@ from tests.agent.deployments.story import Story, play
 from tests.agent.incidents import faults, plan
 from tests.agent.incidents.rules import judge
 
+pytestmark = pytest.mark.slow
+
 RETIRED_IN_A_ROLLOUT = 5
 STAYS_OFF_AFTER_A_SHUTDOWN = 10
 ABSENT_IN_MAINTENANCE = 1_200_012
@@ -39,24 +41,21 @@ def test_days_leave_the_other_steps_of_a_seed_alone(seed):
     assert replace(story, steps=others) == draw(seed)
 
 
+@pytest.mark.search(seed=[3])
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3, 8))
 def test_deployments_break_no_rule(seed):
     assert broken_in_deployments(seed) == []
 
 
-@pytest.mark.slow
 def test_maintenance_may_count_against_a_member_that_was_absent_in_its_turn():
     assert broken_in_deployments(ABSENT_IN_MAINTENANCE) == []
 
 
-@pytest.mark.slow
 def test_a_rollout_owes_nothing_to_a_member_that_was_reaped():
     assert broken_in_deployments(REAPED_BEFORE_A_RESUME) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("absence", "days"),
     [(Stop("m1"), 0.9), (Kill("m1"), 2.9)],
@@ -72,21 +71,19 @@ def test_a_rollout_owes_its_event_to_a_member_until_it_is_reaped(monkeypatch, ab
     assert play(story).violations[0].startswith("D13")
 
 
+@pytest.mark.search(seed=[1])
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_incidents_break_no_rule(seed):
     assert broken_in_incidents(seed) == []
 
 
-@pytest.mark.slow
 def test_a_seed_finds_a_force_leave_that_wears_off(monkeypatch):
     monkeypatch.setattr(RolloutRecords, "revise", lambda *_, **__: None)
 
     assert "exited with 2 for no reason" in broken_in_deployments(RETIRED_IN_A_ROLLOUT)[0]
 
 
-@pytest.mark.slow
 def test_a_seed_finds_a_promise_that_expires_while_the_pool_is_off(monkeypatch):
     search = STAYS_OFF_AFTER_A_SHUTDOWN, [plan.Kind.SHUTDOWN]
     assert broken_in_incidents(*search) == []
@@ -96,7 +93,6 @@ def test_a_seed_finds_a_promise_that_expires_while_the_pool_is_off(monkeypatch):
     assert [one.rule for one in broken_in_incidents(*search)] == ["told"]
 
 
-@pytest.mark.slow
 def test_an_old_event_that_runs_without_its_date_breaks_a_rule(monkeypatch):
     story = Story([Stop("m2"), Deploy("v1"), Days(4)])
     assert play(story).violations == []

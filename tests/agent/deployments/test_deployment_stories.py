@@ -29,6 +29,8 @@ from tests.agent.deployments.people import (
 )
 from tests.agent.deployments.story import Story, play
 
+pytestmark = pytest.mark.slow
+
 TWO_APPS = "web", "web", "api"
 ALL = "m0", "m1", "m2"
 
@@ -171,7 +173,6 @@ STORIES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 def test_no_rule_is_broken_when(story):
     stage = play(story)
@@ -180,7 +181,6 @@ def test_no_rule_is_broken_when(story):
     assert all(stage.covered[type(step).__name__] for step in story.steps)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "arrival"),
     [
@@ -202,7 +202,6 @@ def test_an_agent_that_joins_during_a_suspicion_selects_the_suspect(before, arri
     assert [run.version for run in stage.history.runs if run.machine.name == "m1"] == ["v1"]
 
 
-@pytest.mark.slow
 def test_a_rollout_ends_although_a_machine_joins_in_every_turn():
     steps = [Deploy("v1", to="web", batch=3, healthy=3, retain=True)]
     for number in range(2, 7):

@@ -11,7 +11,7 @@ from gossip.retained.retained_events import RetainedEvents
 from simulations.selftest.planted.hunt import hunt, planted
 from tests import ROOT
 from tests.agent.deployments.__main__ import main
-from tests.agent.deployments.draw import CI_SEEDS, draw
+from tests.agent.deployments.draw import SEARCH_SEEDS, draw
 from tests.agent.deployments.machines import Join
 from tests.agent.deployments.mutants import MUTANTS
 from tests.agent.deployments.people import CheckUnits, Deploy, Maintain
@@ -21,7 +21,9 @@ from tests.agent.deployments.story import Story, play
 from tests.agent.deployments.units import is_critical, unit_of
 from tests.support.shared import once
 
-SEEDS = range(1, CI_SEEDS + 1)
+pytestmark = pytest.mark.slow
+
+SEEDS = range(1, SEARCH_SEEDS + 1)
 
 
 @pytest.fixture
@@ -35,8 +37,8 @@ def outcome_of(tmp_path_factory):
     return lambda seed: once(tmp_path_factory, f"deployments-{seed}", lambda: played(seed))
 
 
+@pytest.mark.search(seed={8, 16, 22, 37, 40, 44, 50, *(mutant.seed for mutant in MUTANTS)})
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_rule_is_broken_in_a_random_story(seed, outcome_of):
     violations, _ = outcome_of(seed)
@@ -44,7 +46,7 @@ def test_no_rule_is_broken_in_a_random_story(seed, outcome_of):
     assert violations == []
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 @pytest.mark.timeout(600)  # alone, it plays all seeds
 def test_the_stories_exercise_every_situation(outcome_of):
@@ -54,7 +56,6 @@ def test_the_stories_exercise_every_situation(outcome_of):
     assert [situation for situation in SITUATIONS if not met[situation]] == []
 
 
-@pytest.mark.slow
 def test_a_search_sums_up_its_situations(capsys):
     status = main(["-seeds=1"])
 
@@ -63,7 +64,6 @@ def test_a_search_sums_up_its_situations(capsys):
     assert [line.rsplit(maxsplit=1)[0] for line in counts] == list(SITUATIONS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
     seeds, _ = hunt(bug, seeds=1)
@@ -72,10 +72,11 @@ def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
     assert bug.run(1) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_a_drawn_story_of_ci_catches_a_mutant(mutant):
-    assert 1 <= mutant.seed <= CI_SEEDS  # so the random stories show that it passes without the bug
+    assert (
+        1 <= mutant.seed <= SEARCH_SEEDS
+    )  # so the random stories show that it passes without the bug
     assert mutant.violations(mutant.seed), "run python -m tests.agent.deployments.mutants"
 
 
@@ -94,7 +95,6 @@ def test_a_unit_is_critical_while_it_is_down_and_just_after_a_crash(version, age
     assert is_critical(unit_of(version, age)) is fails
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("healthy", "status"), [(3, 0), (20, 2)])
 def test_the_gate_stops_a_crash_loop_only_if_it_lasts_until_the_first_crash(healthy, status):
     stage = play(Story([CheckUnits(), Deploy("v1-limps", batch=3, healthy=healthy)]))
@@ -116,7 +116,6 @@ def test_every_rule_has_a_planted_bug():
     assert {bug.caught_by for bug in BUGS} == rules | {f"D{number}" for number in range(11, 16)}
 
 
-@pytest.mark.slow
 def test_a_logged_exception_is_a_violation(monkeypatch):
     async def broken(*_):
         raise KeyError("planted")
@@ -128,7 +127,6 @@ def test_a_logged_exception_is_a_violation(monkeypatch):
     assert any(one.startswith("D5 error") and "planted" in one for one in violations)
 
 
-@pytest.mark.slow
 def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
     story = Story([Maintain("m1"), Deploy("v1"), Maintain("m2")], seed=7)
     monkeypatch.setattr("tests.agent.deployments.__main__.draw", lambda *_: story)
@@ -140,7 +138,7 @@ def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
     assert capsys.readouterr().out.endswith("Story([\n    Deploy(version='v1'),\n], seed=7)\n")
 
 
-@pytest.mark.slow
+@pytest.mark.search(features=[()])
 @pytest.mark.parametrize(
     "features",
     [(), ("-with=retain", "-with=forget", "-with=short-retention")],

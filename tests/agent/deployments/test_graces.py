@@ -15,6 +15,8 @@ from tests.agent.deployments.story import Story, play
 from tests.agent.deployments.unlisted import Expect, Pause, Wake
 from tests.support.seeds import SHIFT, shifted
 
+pytestmark = pytest.mark.slow
+
 ROLLOUT_AT_A_NEWCOMER = 5
 EVENT_AT_A_NEWCOMER = 9
 EXPECT_AT_A_NEWCOMER = 1
@@ -60,7 +62,6 @@ MUTANTS = [
 ]
 
 
-@pytest.mark.slow
 def test_deployments_break_no_rule_in_any_situation():
     stages = {seed: play(draw(seed, ["graces"])) for seed in map(shifted, SEEDS)}
 
@@ -69,7 +70,6 @@ def test_deployments_break_no_rule_in_any_situation():
     assert SHIFT or set(GRACE_SITUATIONS) <= met  # the seeds were chosen for that
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("mutant", "violation"), MUTANTS, ids=[one.name for one, _ in MUTANTS])
 def test_a_seed_of_ci_catches_a_mutant(mutant, violation):
     with mutant.planted():
@@ -78,7 +78,6 @@ def test_a_seed_of_ci_catches_a_mutant(mutant, violation):
     assert violations[0].startswith(violation)
 
 
-@pytest.mark.slow
 def test_a_suspect_that_has_once_restarted_is_not_taken_for_retired():
     restart = Stop("m2"), Calm()
     newcomer = Pause("m2"), Wait(15), Join("m10")
@@ -90,7 +89,6 @@ def test_a_suspect_that_has_once_restarted_is_not_taken_for_retired():
     assert stage.violations == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("further_pause", [0, 45])
 def test_a_paused_agent_still_knows_that_a_member_left_before_an_event(further_pause):
     leave = Stop("m3", stays_off=True), Calm()
@@ -104,7 +102,6 @@ def test_a_paused_agent_still_knows_that_a_member_left_before_an_event(further_p
     assert stage.violations == []
 
 
-@pytest.mark.slow
 def test_a_failure_within_the_grace_is_a_violation():
     mutant = Mutant(
         "the grace is ignored",
@@ -120,8 +117,8 @@ def test_a_failure_within_the_grace_is_a_violation():
     assert play(story).violations == []
 
 
+@pytest.mark.search(seed=[1, 3])
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_datacenters_break_no_rule(seed):
     assert search_datacenters(["-with=graces", f"-seed={seed}"]) == 0

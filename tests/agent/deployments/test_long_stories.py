@@ -36,7 +36,7 @@ def test_a_quiet_year_leaves_no_trace(pool):
 @pytest.mark.parametrize(
     ("order", "days"),
     [
-        pytest.param("m3 m0 m1 m2", 2, marks=pytest.mark.quick),
+        ("m3 m0 m1 m2", 2),
         ("m0 m1 m3 m2", 5),
         ("m3 m0 m1 m2", 0.9988),
     ],
@@ -145,9 +145,7 @@ def lose_last_member(pool):
     pool.take(AwaitCommands())
 
 
-@pytest.mark.parametrize(
-    ("days", "prune"), [pytest.param(2, False, marks=pytest.mark.quick), (0.95, False), (10, True)]
-)
+@pytest.mark.parametrize(("days", "prune"), [(2, False), (0.95, False), (10, True)])
 def test_a_force_leave_does_not_wear_off(pool, days, prune):
     lose_last_member(pool)
     pool.force_leave("m3", prune=prune)

@@ -15,6 +15,8 @@ from tests.agent.deployments.rules import _false_success
 from tests.agent.deployments.story import play
 from tests.agent.incidents.record import Status
 
+pytestmark = pytest.mark.slow
+
 ROLLOUT = Deployment("b", Flags("v2", batch=1), "m0", began_at=100, ltime=2)
 EARLIER = Deployment("a", Flags("v2", batch=1), "m0", began_at=50, ltime=1)
 SINGLE = Deployment("c", Flags("v2"), "m0", began_at=100, ltime=2)
@@ -65,6 +67,5 @@ def test_a_single_event_has_no_such_excuse():
     ]
 
 
-@pytest.mark.slow
 def test_d1_seed_20270104038_a_machine_loses_its_disk_just_after_its_handler():
     assert play(draw(20270104038)).violations == []

@@ -65,7 +65,7 @@ class Fire(Step):
                 assert (answer["Retained"], answer["Receipts"]["Complete"]) == (True, True)
 
 
-@pytest.fixture(params=[pytest.param("this release", marks=pytest.mark.quick), "earlier release"])
+@pytest.fixture(params=["this release", "earlier release"])
 def witnesses(request, monkeypatch):
     if request.param == "earlier release":
         monkeypatch.setattr(Retries, "report", lambda _self, _question, report: report)
@@ -77,7 +77,6 @@ def test_nothing_runs_twice():
     assert (status(stage), ran(stage), ran(stage, "m0")) == (0, ["v2"], ["v2"])
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("witnesses")
 def test_a_replaced_event_is_refused():
     stage = played(*deploy("v2"), *deploy("v3"), *JOIN, RETRY)
@@ -105,7 +104,6 @@ def test_the_id_of_a_rollout_is_refused():
     played(*deploy("v2", batch=1), *JOIN, Fire(b"v2", 409))
 
 
-@pytest.mark.quick
 def test_a_selection_that_needs_more_events_now_runs_once_everywhere(monkeypatch):
     monkeypatch.setattr("agent.delivery.selection.filter_room", lambda *_: len("^m0$"))
     retry = Fire(b"v2", 200, "where=app=web")
@@ -177,7 +175,6 @@ def test_a_silent_member_hardly_delays_a_new_event():
     assert stage.history.runs_of(event)[0].began_at - event.began_at < PATIENCE + 0.1
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("first", "ltime"), [(3, 3), (0, 7), (8, 7), (-1, 7), ("3", 7), (True, 7)])
 def test_a_copy_can_only_claim_an_earlier_time(first, ltime):
     event = FiredEvent("5f0c1a52-7d3e-4b8a-9c61-2e4f6a8b0d13", "deploy")
@@ -187,13 +184,13 @@ def test_a_copy_can_only_claim_an_earlier_time(first, ltime):
 # The search
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_the_round_leaves_the_other_steps_of_a_seed_alone(seed):
     plain, story = draw(seed), draw(seed, ["retry"])
     assert replace(story, steps=story.steps[: len(plain.steps)]) == plain
 
 
+@pytest.mark.search(seed=[2])
 @pytest.mark.any_seed
 @pytest.mark.parametrize("seed", [2, 5, 7])
 def test_seeds_break_no_rule(seed):

@@ -21,6 +21,8 @@ from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.dig import dig, serving
 
+pytestmark = pytest.mark.both_loops
+
 QUERY = dns.message.make_query(
     "node.role.members.consul", "SRV", options=[ECSOption("10.0.0.0", 8)]
 ).to_wire()
@@ -34,7 +36,6 @@ async def next_answer(reader):
     return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
 
 
-@pytest.mark.slow
 async def test_damaged_queries_get_a_valid_answer_or_none(caplog):
     rng = random.Random(1)
     async with running() as one, serving(one) as ask:
@@ -58,7 +59,6 @@ async def test_damaged_queries_get_a_valid_answer_or_none(caplog):
     assert not caplog.records
 
 
-@pytest.mark.slow
 async def test_equal_lookups_are_merged_bounded_and_answered_a_few_per_round(monkeypatch):
     for module, name, value in ((listener, "MAX_PENDING", 100), (sources, "TIMEOUT", 60)):
         monkeypatch.setattr(module, name, value)

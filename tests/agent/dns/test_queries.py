@@ -3,7 +3,6 @@
 from unittest import mock
 
 import dns.message
-import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -27,7 +26,6 @@ def test_plain_queries_need_no_dnspython():
         assert (parse_query(PLAIN).payload, parse_query(EDNS).payload) == (512, 1400)
 
 
-@pytest.mark.slow
 def test_each_changed_byte_and_each_truncation():
     for data in (PLAIN, EDNS):
         for at in range(4, len(data)):
@@ -36,7 +34,6 @@ def test_each_changed_byte_and_each_truncation():
                 assert_same_as_dnspython(data[:at] + bytes([byte]) + data[at + 1 :])
 
 
-@pytest.mark.slow
 @given(st.sampled_from([PLAIN, EDNS]), st.integers(12, len(EDNS)), st.binary(max_size=16))
 @example(TOO_LONG, len(TOO_LONG), b"")
 def test_any_ending(data, length, ending):

@@ -11,7 +11,7 @@ from gossip.wire.serf import UserEvent
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, logged, states, trio
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
 @contextmanager

@@ -14,6 +14,8 @@ from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, logged
 from tests.support.handlers import handling
 
+pytestmark = pytest.mark.slow
+
 RPC = {"rpc_addr": "127.0.0.1:0"}
 
 

@@ -21,6 +21,8 @@ from agent.forward.messages import (
 )
 from gossip.errors import WireError
 
+pytestmark = pytest.mark.slow
+
 KEY = b"k" * 16
 JSON: Any = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=8),
@@ -52,7 +54,6 @@ def test_any_bytes_open_or_are_a_wire_error(data: bytes) -> None:
             attempt()
 
 
-@pytest.mark.slow
 @given(HEADS, st.binary(max_size=20))
 def test_any_object_is_read_or_is_a_wire_error(head: object, body: bytes) -> None:
     packed = json.dumps(head).encode()
@@ -77,14 +78,12 @@ requests = st.builds(
 )
 
 
-@pytest.mark.slow
 @given(requests)
 def test_requests_make_the_round_trip_sealed(request: Request) -> None:
     sealed = seal(encode_request(request), KEY, bytes(16))
     assert decode_request(open_sealed(sealed, [KEY])[0]) == request
 
 
-@pytest.mark.slow
 @given(st.integers(200, 599), st.binary(max_size=99), printable)
 def test_answers_make_the_round_trip(status: int, body: bytes, value: str) -> None:
     answer = Answer(status, body, {"X-Consul-Index": value})

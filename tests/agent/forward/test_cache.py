@@ -13,6 +13,8 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join, server
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 WEB = "/v1/health/service/web?cached"
 DATACENTERS = "/v1/catalog/datacenters?cached"
 
@@ -32,7 +34,6 @@ def control(text):
     return {"Cache-Control": text}
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_cached_answer_follows_changes_and_outlives_the_server():
     async with running("client") as client, AsyncExitStack() as stack:
@@ -64,7 +65,6 @@ async def test_a_cached_answer_follows_changes_and_outlives_the_server():
         assert (await client.get(f"{WEB}&index={hit.index + 99}")).status == 500
 
 
-@pytest.mark.slow
 async def test_entries_belong_to_one_token_and_end_with_its_rights(tmp_path):
     certificates, acls = Certificates(tmp_path), {"acl_datacenter": "dc1", "acl_ttl": 0.05}
     primary = {"bootstrap": True, "acl_master_token": "master", "acl_default_policy": "deny"}

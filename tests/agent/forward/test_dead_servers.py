@@ -7,7 +7,11 @@ import pytest
 
 from tests.support.forwarding import join_wan, server
 
-pytestmark = [pytest.mark.virtual_time, pytest.mark.usefixtures("no_sync")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.virtual_time,
+    pytest.mark.usefixtures("no_sync"),
+]
 
 FIRE = "/v1/event/fire/failover?dc=west"
 SLOW_PROBES = {"probe_interval": 1000, "probe_timeout": 1}
@@ -42,7 +46,6 @@ def fired(servers):
     return [one.name for one in servers for _ in one.agent.events.recent()]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [5, 3, 7])
 async def test_one_timeout_finds_the_last_live_server(size, monkeypatch):
     async with east_and_west(size, monkeypatch) as (east, west):
@@ -54,7 +57,6 @@ async def test_one_timeout_finds_the_last_live_server(size, monkeypatch):
         assert fired(west) == [west[-1].name]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 2, 3, 5])
 async def test_without_a_live_server_the_error_says_that_nothing_was_sent(size, monkeypatch):
     async with east_and_west(size, monkeypatch) as (east, west):
@@ -67,7 +69,6 @@ async def test_without_a_live_server_the_error_says_that_nothing_was_sent(size, 
         assert answer.text.endswith(": connect: timed out")
 
 
-@pytest.mark.slow
 async def test_an_event_that_a_paused_server_holds_goes_to_no_other(monkeypatch):
     async with east_and_west(4, monkeypatch) as (east, west):
         cut_off(west[:1])
@@ -80,7 +81,6 @@ async def test_an_event_that_a_paused_server_holds_goes_to_no_other(monkeypatch)
         assert fired(west[2:]) == []
 
 
-@pytest.mark.slow
 async def test_the_error_gives_the_reason_of_the_server_that_it_names(monkeypatch):
     async with east_and_west(4, monkeypatch) as (east, west):
         port = west[0].server_port

@@ -32,13 +32,12 @@ from tests.support.forwarding import (
 )
 lazy from agent.events.firing import FireOptions
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops, pytest.mark.usefixtures("no_sync")]
 
 
 # Across datacenters
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_an_event_travels_over_a_server_into_the_other_datacenter(key: bytes | None) -> None:
     async with two_datacenters(key) as (web1, one, two, web2):
@@ -56,7 +55,6 @@ async def test_an_event_travels_over_a_server_into_the_other_datacenter(key: byt
         assert shown["consul"]["known_datacenters"] == "2"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("query", "coalesce"), [("", False), ("&coalesce", True)])
 async def test_a_forwarded_event_is_coalesced_only_on_request(query: str, coalesce: bool) -> None:
     async with server("one", "dc1") as one, server("two", "dc2") as two:
@@ -73,7 +71,6 @@ async def test_a_forwarded_event_is_coalesced_only_on_request(query: str, coales
     assert set(forwarded) == {coalesce}
 
 
-@pytest.mark.slow
 async def test_another_datacenter_reports_its_own_leader() -> None:
     async with server("one", "dc1") as one, server("two", "dc2", bootstrap=True) as two:
         await join_wan(two, one)
@@ -83,7 +80,6 @@ async def test_another_datacenter_reports_its_own_leader() -> None:
         assert (await one.get("/v1/status/leader")).json == ""
 
 
-@pytest.mark.slow
 async def test_a_client_lists_the_datacenters_that_a_server_of_its_own_knows() -> None:
     async with two_datacenters(KEY) as (web1, one, _, _):
         for query in ("", "?dc=mars"):  # ignored here, as in Consul
@@ -100,7 +96,6 @@ async def test_a_client_lists_the_datacenters_that_a_server_of_its_own_knows() -
         assert answer.status == 400  # rejected before forwarding
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_unknown_datacenters_have_no_path(key: bytes | None) -> None:
     async with two_datacenters(key) as (web1, one, _, _):
@@ -123,7 +118,6 @@ async def test_a_client_without_a_server_knows_none(one: TestAgent) -> None:
     assert (answer.status, answer.text) == (500, "No known Consul servers")
 
 
-@pytest.mark.slow
 async def test_server_errors_are_prefixed_per_hop_and_client_errors_are_not() -> None:
     async with two_datacenters(KEY) as (web1, _, _, _):
         answer = await web1.put("/v1/event/fire/x?dc=dc2", b"a" * 470)
@@ -162,7 +156,6 @@ async def test_consul_servers_cause_one_warning_in_ten_minutes(caplog) -> None:
     assert counts == [1, 1, 1, 2, 3]
 
 
-@pytest.mark.slow
 async def test_a_server_among_genuine_consul_servers_is_warned_about(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -185,7 +178,6 @@ async def test_the_port_that_the_system_chose_is_announced() -> None:
 # Servers that fail
 
 
-@pytest.mark.slow
 async def test_a_request_goes_to_another_server_when_one_is_not_reached() -> None:
     async with two_datacenters() as (_, one, two, _), server("three", "dc2") as three:
         await join(three, two)
@@ -202,7 +194,6 @@ async def test_a_request_goes_to_another_server_when_one_is_not_reached() -> Non
         assert stats(three)["served"] == 10
 
 
-@pytest.mark.slow
 async def test_the_last_error_is_reported_when_no_server_is_reachable() -> None:
     async with two_datacenters() as (web1, one, two, _):
         await two.listener.close()
@@ -232,7 +223,6 @@ async def hanging_up() -> AsyncIterator[tuple[int, list[bytes]]]:
         await listening.wait_closed()
 
 
-@pytest.mark.slow
 async def test_a_change_that_may_have_been_made_is_not_sent_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -256,7 +246,6 @@ async def test_a_change_that_may_have_been_made_is_not_sent_again(
         assert (len(came), made) == (2, ["GET"])
 
 
-@pytest.mark.slow
 async def test_no_more_than_a_few_servers_are_asked() -> None:
     async with server("one", "dc1") as one, running("web") as web, AsyncExitStack() as stack:
         await join(web, one)
@@ -271,7 +260,6 @@ async def test_no_more_than_a_few_servers_are_asked() -> None:
         assert sum(len(came) for _, came in taken) == ATTEMPTS
 
 
-@pytest.mark.slow
 async def test_an_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.forward.post.MAX_ANSWER", 1000)
 
@@ -313,7 +301,6 @@ async def test_a_request_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None
 # Loops
 
 
-@pytest.mark.slow
 async def test_agents_that_disagree_do_not_forward_in_a_loop() -> None:
     async with two_datacenters() as (web1, one, two, _):
         (first,), (second,) = one.agent.servers.of("dc1"), two.agent.servers.of("dc2")
@@ -330,7 +317,6 @@ async def test_agents_that_disagree_do_not_forward_in_a_loop() -> None:
 # Blocking queries
 
 
-@pytest.mark.slow
 async def test_a_forwarded_blocking_query_waits_at_the_server_and_returns() -> None:
     change = asyncio.Event()
 
@@ -350,7 +336,6 @@ async def test_a_forwarded_blocking_query_waits_at_the_server_and_returns() -> N
         assert (answer.json, answer.index) == ("7", 8)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_the_wait_of_a_blocking_query_extends_the_deadline(
     monkeypatch: pytest.MonkeyPatch,
@@ -368,7 +353,6 @@ async def test_the_wait_of_a_blocking_query_extends_the_deadline(
         assert (await web.get("/x?wait=5s")).status == 500  # nothing waits without an index
 
 
-@pytest.mark.slow
 async def test_a_client_that_hangs_up_frees_the_whole_chain() -> None:
     ended = asyncio.Event()
 
@@ -391,7 +375,6 @@ async def test_a_client_that_hangs_up_frees_the_whole_chain() -> None:
             await eventually(lambda gate=gate: not gate.blocked)
 
 
-@pytest.mark.slow
 async def test_an_invalid_wait_is_rejected_before_forwarding() -> None:
     async with two_datacenters() as (web1, one, two, _):
         serve(lambda _call: None, web1, one, two)

@@ -10,10 +10,9 @@ from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import join, server
 lazy from agent.http.endpoint import Call
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops, pytest.mark.usefixtures("no_sync")]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("change", ["failed", "replaced"])
 @pytest.mark.virtual_time
 async def test_only_reads_and_renewals_move_to_another_server(change: str) -> None:

@@ -13,6 +13,8 @@ from agent.net import posting
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 
+pytestmark = pytest.mark.both_loops
+
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
@@ -100,7 +102,6 @@ async def test_a_large_body_is_sent_without_a_warning():
         assert await post(bytes(1 << 21) + b"body") == (200, b"ok")
 
 
-@pytest.mark.slow
 async def test_a_cancelled_request_does_not_wait_for_a_stalled_peer():
     transports, connected = [], asyncio.Event()
 

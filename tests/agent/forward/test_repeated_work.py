@@ -11,6 +11,8 @@ from agent.http.api import fire_options
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, join_wan, server
 
+pytestmark = pytest.mark.slow
+
 FIRE = "/v1/event/fire/deploy?dc=dc2"
 
 

@@ -23,6 +23,8 @@ from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, serve, server
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 SECRETS = ["the-default+token", "the-agent+token", "the-service+token", "the-client+token"]
 OWN: dict[str, Any] = {"acl_token": SECRETS[0], "acl_agent_token": SECRETS[1]}
 WITHOUT = "its request is forwarded without"
@@ -147,7 +149,6 @@ async def test_a_certificate_of_a_client_does_not_make_a_server(tmp_path: Path) 
         assert "served" not in one.agent.forwarder.stats
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
@@ -189,7 +190,6 @@ async def test_tokens_reach_verified_servers_and_are_never_logged(
     assert WITHOUT not in caplog.text
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("given", ["", "the-client+token"])
 async def test_a_server_does_not_use_its_own_token_for_forwarded_requests(
@@ -217,7 +217,6 @@ async def test_a_server_does_not_use_its_own_token_for_forwarded_requests(
     assert seen == [given, given or OWN["acl_token"]]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("settings", [None, {}, {"verify_outgoing": True}])
 async def test_a_dropped_client_token_causes_one_warning(

@@ -11,6 +11,8 @@ from gossip.system.waiters import Waiters
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, join_wan, server
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 
 @asynccontextmanager
 async def watching(agent: TestAgent, count: int, *holders: TestAgent) -> AsyncIterator[str]:
@@ -40,7 +42,6 @@ async def assert_serves(agent: TestAgent, dc: str = "dc1") -> None:
     assert (await agent.get(f"/v1/kv/other?dc={dc}")).status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("forwarded", [False, True])
 async def test_a_server_without_files_for_watches_serves_other_requests(
     forwarded: bool, monkeypatch: pytest.MonkeyPatch
@@ -60,7 +61,6 @@ async def test_a_server_without_files_for_watches_serves_other_requests(
                 await assert_serves(two, "dc2")
 
 
-@pytest.mark.slow
 async def test_watches_do_not_use_up_the_connections_to_servers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

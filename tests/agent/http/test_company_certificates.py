@@ -31,6 +31,8 @@ from gossip.errors import ConfigError
 from tests.agent.http.test_https import PORTS, fire, pair, reload
 from tests.support.agents import running
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 NOW = dt.datetime.now(dt.UTC).replace(microsecond=0)
 DAY = dt.timedelta(days=1)
 CA = x509.BasicConstraints(ca=True, path_length=None)
@@ -90,7 +92,6 @@ def connects(caller, server):
     return all(end.version() for end in ends)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ca", ["issuing.pem", "root.pem"])
 @pytest.mark.parametrize("user", ["command", "agent", "receiver", "check", "etcd"])
 async def test_each_client_trusts_exactly_what_its_ca_signed(user, ca, monkeypatch):
@@ -108,7 +109,6 @@ async def test_each_client_trusts_exactly_what_its_ca_signed(user, ca, monkeypat
         assert connects(context, server) == (name == "leaf" or ca == "root.pem")
 
 
-@pytest.mark.slow
 async def test_both_ports_admit_only_clients_of_the_intermediate():
     tls = TlsSettings(**pair("leaf"), ca_file="issuing.pem", verify_incoming=True)
     async with running(ports=PORTS, https=VERIFYING, tls=tls) as one:
@@ -118,7 +118,6 @@ async def test_both_ports_admit_only_clients_of_the_intermediate():
             assert connects(presenting(name), one.agent.tls.incoming) == bool(status)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ca", "error"), [("issuing", ""), ("sibling", "tls: the certificate is not trusted")]
 )
@@ -169,7 +168,6 @@ async def test_a_ca_may_have_the_serial_number_0():
         assert await fire(one, presenting("leaf")) == 200
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("purpose", "begins", "warning"),
     [("CLIENT_AUTH", -1, "lacks serverAuth"), ("SERVER_AUTH", 1, "is not valid yet")],
@@ -183,7 +181,6 @@ async def test_a_reload_warns_of_what_clients_reject(issuing, caplog, purpose, b
     assert warning in caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("extensions", "status"), [([], 200), ([NAMES], 421)])
 async def test_the_common_name_counts_only_without_alternative_names(issuing, extensions, status):
     issue("ci.example", issuing, *extensions)
@@ -200,7 +197,6 @@ def test_an_unknown_minimum_version_is_warned_of():
     assert not any(map(warnings, ("", "TLS_AUTO", "tls10", "TLSv1_2", "TLSv1.3")))
 
 
-@pytest.mark.slow
 async def test_the_metric_shows_the_expiry_of_the_files_in_use(issuing):
     async def days():
         text = (await one.get("/v1/agent/metrics?format=prometheus")).text

@@ -13,6 +13,8 @@ from agent.http.routing import Router
 from agent.overload import OverloadError
 from tests.support.agents import parse_answer, raw_exchange, running
 
+pytestmark = pytest.mark.slow
+
 SITE = "http://localhost:3000"
 LISTED = {"allow_origins": (SITE,)}
 STREAMS = ["/v1/event/stream", "/v1/agent/members/stream", "/v1/agent/stream"]
@@ -31,7 +33,6 @@ def cors(answer):
     }
 
 
-@pytest.mark.slow
 async def test_only_the_routes_of_events_and_members_pass_a_preflight():
     allowed = {}
     async with running(http_config=LISTED) as agent:

@@ -17,6 +17,8 @@ from gossip.errors import GossipError
 from gossip.system.waiters import Waiters
 from tests.support.agents import eventually, running
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 COUNT, PER_TURN = 60, 4
 QUERY = b"GET /held?index=1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
@@ -73,7 +75,6 @@ def small_turns(monkeypatch):
         monkeypatch.setattr(f"{module}.WAKES_PER_TURN", PER_TURN)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["wake", "fail", "close", "reset", "stop"])
 async def test_queries_end_a_few_at_a_time(how):
     async with crowd_of(COUNT) as crowd:
@@ -95,7 +96,6 @@ async def test_queries_end_a_few_at_a_time(how):
             assert {one.recv(4096)[9:12] for one in crowd.sockets} == {status}
 
 
-@pytest.mark.slow
 async def test_queries_begin_a_few_at_a_time():
     async with crowd_of(COUNT) as crowd:
         crowd.waiters.wake(None)
@@ -116,17 +116,20 @@ async def test_waits_time_out_a_few_at_a_time():
     assert await asyncio.gather(*waits) == [False] * COUNT
 
 
-@pytest.mark.slow
 async def test_a_connection_that_closes_during_its_query_is_freed():
     async with crowd_of(1) as crowd:
         crowd.sockets[0].close()
         await crowd.holds(0)
-        gc.collect()
-        kept = [one for one in gc.get_objects() if type(one) is Connection]
-        assert crowd.gate not in [part for one in kept for part in gc.get_referents(one)]
+
+        def is_freed():
+            gc.collect()
+            kept = [one for one in gc.get_objects() if type(one) is Connection]
+            return crowd.gate not in [part for one in kept for part in gc.get_referents(one)]
+
+        # Its handler may need more turns of the loop. A forgotten idle timer would hold it for 75 s.
+        await eventually(is_freed)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not gc.get_threshold()[2], reason="this Python collects in small steps")
 async def test_a_crowd_puts_off_full_collections_until_memory_grows(monkeypatch):
     monkeypatch.setattr("agent.http.crowds.CROWD", 4)

@@ -11,6 +11,8 @@ from gossip.patterns import Budget, PatternError, compile_pattern
 from tests.support.agents import running
 from tests.support.forwarding import server
 
+pytestmark = pytest.mark.slow
+
 LISTS = (
     ("/v1/agent/members", "Name"),
     ("/v1/agent/services", "ID"),
@@ -53,7 +55,6 @@ def test_ordinary_patterns_fit_into_one_budget() -> None:
         compile_pattern(pattern, budget)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")  # or the agent removes the check that it does not have
 async def test_costly_filters_are_matched_on_a_thread_and_for_a_limited_time(
     monkeypatch: pytest.MonkeyPatch,

@@ -150,7 +150,6 @@ def test_an_error_gives_its_position(expression: str, reason: str) -> None:
 WORDS = ["(", ")", "and", "or", "not", "in", "is", "empty", "==", "!=", "contains", "matches"]
 
 
-@pytest.mark.slow
 @given(st.lists(st.sampled_from([*WORDS, "Status", "x", '"', "`", "\\", "0", "-", "[", "]", " "])))
 def test_any_text_compiles_or_raises_filter_error(words: list[str]) -> None:
     for text in ("".join(words), " ".join(words)):
@@ -158,7 +157,6 @@ def test_any_text_compiles_or_raises_filter_error(words: list[str]) -> None:
             compile_filter(text, CHECK)({"Status": "x"})
 
 
-@pytest.mark.slow
 @given(st.text())
 def test_any_string_can_be_matched_as_a_literal(text: str) -> None:
     quoted = "".join(f"\\U{ord(char):08x}" for char in text if not "\ud800" <= char <= "\udfff")

@@ -15,7 +15,7 @@ from tests.support.firing import ID, fire
 from tests.support.forwarding import two_datacenters
 from tests.support.handlers import handling
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 READER = HttpToken("reader", "r" * 32, rules(dict.fromkeys(RESOURCES, "read")))
 WRITER = HttpToken("writer", "w" * 32, 'event "deploy" { policy = "write" }')
@@ -81,7 +81,6 @@ async def kill_a_rollout(fleet, settings):
     return fleet.agents["w1"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("client", REFUSED)
 async def test_no_route_runs_a_check_for_a_client_that_may_not_fire(fleet, client):
     settings, headers, source = REFUSED[client]
@@ -107,7 +106,6 @@ async def test_a_client_whose_fire_is_blocked_has_no_check_run(fleet):
     assert (status, UNTRIED in text, fleet.runs) == (200, True, 0)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["", "expect=v2"])
 @pytest.mark.parametrize("client", ADMITTED)
 async def test_a_client_that_may_fire_has_checks_run(fleet, client, query):
@@ -121,7 +119,6 @@ async def test_a_client_that_may_fire_has_checks_run(fleet, client, query):
     assert fleet.runs == 1, text
 
 
-@pytest.mark.slow
 async def test_a_forwarded_request_keeps_what_the_first_agent_has_seen(fleet):
     target = "/v1/event/receipts/deploy?dc=dc1&expect=v2"
     async with (

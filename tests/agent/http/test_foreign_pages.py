@@ -15,7 +15,7 @@ from agent.http.endpoint import Methods
 from tests.support.agents import TestAgent, parse_answer, raw_exchange, running
 from tests.support.forwarding import KEY, server, stats
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_sync")]
 
 OWN = "198.51.100.7"  # an address of the agent's that is not loopback
 PAGES = {
@@ -66,7 +66,6 @@ def untouched(agent: TestAgent) -> bool:
     return clock == "1" and not agent.agent.finished.done() and not agent.agent.leaving
 
 
-@pytest.mark.sampled
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 @pages
 async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
@@ -79,7 +78,6 @@ async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
         assert untouched(one)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY], ids=["no key", "key"])
 @pages
 async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None) -> None:
@@ -95,7 +93,6 @@ async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None
         assert untouched(one)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("strict", [None, False])
 async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
     strict: bool | None,
@@ -120,7 +117,6 @@ async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
             assert (await one.put(target, Host=f"{OWN}:{one.port}")).status != 403
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("host", ["[::ffff:7f00:1]", "localhost."])
 @pytest.mark.parametrize(("strict", "expected"), [(None, 403), (False, 200)])
 async def test_another_spelling_of_loopback_loses_only_the_writing_get(
@@ -137,7 +133,6 @@ async def test_another_spelling_of_loopback_loses_only_the_writing_get(
         assert ("shop" in services) == (expected == 403)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 async def test_a_page_cannot_join_through_the_gossip_ports() -> None:
     """The body is a valid gossip message, but the HTTP headers before it spoil the stream."""

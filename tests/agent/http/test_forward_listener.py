@@ -29,7 +29,7 @@ from tests.support.forwarding import (
     two_datacenters,
 )
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops, pytest.mark.usefixtures("no_sync")]
 
 REFUSED = "This port answers members of the pool only"
 STRANGER = (
@@ -88,7 +88,6 @@ async def test_s15_with_a_key_unsealed_requests_are_refused_even_from_a_member()
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
-@pytest.mark.slow
 async def test_s15_with_a_key_requests_are_encrypted() -> None:
     async with server("one", "dc1", KEY) as one, running("web", **encrypted(KEY)) as web:
         await join(web, one)
@@ -121,7 +120,6 @@ async def test_any_key_of_the_ring_authenticates_from_any_address() -> None:
         assert received.status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.promise("A copy of a sealed request does nothing.")
 async def test_a_replayed_request_has_no_effect() -> None:
     async with server("one", "dc1", KEY) as one:
@@ -138,7 +136,6 @@ async def test_a_replayed_request_has_no_effect() -> None:
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
-@pytest.mark.slow
 async def test_r46_forwarding_follows_the_keys_while_they_are_rotated() -> None:
     async with two_datacenters(KEY) as (web1, one, two, _):
 
@@ -183,7 +180,6 @@ async def test_only_endpoints_that_declare_it_are_served() -> None:
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
     "request_line",
@@ -200,7 +196,6 @@ async def test_the_server_port_does_not_serve_the_http_interface(
         assert not one.agent.finished.done()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_s20_arbitrary_bytes_get_a_short_refusal(
     key: bytes | None, caplog: pytest.LogCaptureFixture
@@ -309,7 +304,6 @@ async def test_without_a_key_the_body_of_a_stranger_is_not_even_read() -> None:
         writer.close()
 
 
-@pytest.mark.slow
 async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -> None:
     async with two_datacenters() as (web1, one, _, _):
         for sender, target in ((web1, "/v1/kv/a"), (one, "/v1/kv/a?dc=dc2")):
@@ -318,7 +312,6 @@ async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -
             assert STRANGER.format("127.0.0.99") in (await sender.put(target, b"1")).text
 
 
-@pytest.mark.slow
 async def test_without_a_key_a_proxy_on_the_machine_of_a_member_is_no_member() -> None:
     async with server("one", "dc1") as one:
         answer = await post(one, seal(fire(), None, b""), more="X-Forwarded-For: 127.0.0.1\r\n")
@@ -343,7 +336,6 @@ async def test_blocked_endpoints_are_blocked_for_the_clients_of_other_agents_too
         assert (await web.get("/v1/catalog/datacenters")).status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("from_client", "status"), [(True, 403), (False, 200)])
 async def test_agents_own_requests_pass_blocked_endpoints_across_servers(
     from_client: bool, status: int
@@ -364,7 +356,6 @@ async def test_agents_own_requests_pass_blocked_endpoints_across_servers(
         assert (lead.store.catalog.node("n") is not None) is (not from_client)
 
 
-@pytest.mark.slow
 async def test_a_client_that_has_left_does_not_blame_nat() -> None:
     async with server("one", "dc1") as one, running("web", bind_addr="127.0.0.2") as web:
         await join(web, one)
@@ -378,7 +369,6 @@ async def test_a_client_that_has_left_does_not_blame_nat() -> None:
         assert (behind_nat.status, behind_nat.text) == (403, STRANGER.format("127.0.0.2"))
 
 
-@pytest.mark.slow
 async def test_a_client_behind_nat_passes_on_the_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     async with server("one", "dc1") as one, running("web") as web:
         await join(web, one)

@@ -24,6 +24,8 @@ from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.pages import section
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 SHORT = GateLimits(
     header_timeout=0.3, body_timeout=0.3, idle_timeout=0.6, write_timeout=0.3, silence=0.05
 )
@@ -223,7 +225,6 @@ async def slow_socket(port: int) -> Client:
     return Client(*await asyncio.open_connection(sock=sock, limit=1024))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keep_alive", [True, False])
 async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
     big: TestAgent, keep_alive: bool
@@ -236,7 +237,6 @@ async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
         await eventually(lambda: len(big.http.gate) == 0)
 
 
-@pytest.mark.slow
 async def test_h10_slowloris_s4_the_kernel_does_not_hide_that_a_client_reads(
     big: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -275,7 +275,6 @@ class SlowReader(asyncio.BufferedProtocol):
             self.transport.pause_reading()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("rate", "is_enough"), [(1200, True), (900, False)])
 @pytest.mark.virtual_time
 async def test_h10_slowloris_s4_a_client_that_reads_at_the_minimum_rate_gets_everything(
@@ -451,7 +450,6 @@ async def test_h10_the_configured_share_is_used() -> None:
         assert agent.http.gate.limits.per_client == 7
 
 
-@pytest.mark.slow
 async def test_h10_a_share_of_zero_sets_no_bound() -> None:
     limits = GateLimits(per_client=0)
     async with running(limits=limits) as agent, AsyncExitStack() as stack:

@@ -18,6 +18,8 @@ from agent.http.routing import Target
 from tests.agent.released.machines import SERVER, Machines
 from tests.support.hangups import MASTER, WORD, Write, play
 
+pytestmark = pytest.mark.slow
+
 ID = "11111111-2222-4333-8444-555555555555"
 OLD_KEY = b64encode(b"o" * 32).decode()
 NEW_KEY = b64encode(b"n" * 32).decode()
@@ -237,7 +239,6 @@ def test_every_writing_route_has_a_case():
     }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("write", WRITES, ids=lambda write: write.request)
 def test_a_hangup_at_any_wait_leaves_all_traces_or_none(write):
     untouched, complete = play(write, sends=False), play(write)
@@ -253,7 +254,6 @@ def test_a_hangup_at_any_wait_leaves_all_traces_or_none(write):
         assert abandoned.unfinished == [], wait
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "write",
     [
@@ -278,7 +278,6 @@ def test_no_long_wait_outlasts_its_client(write, monkeypatch):
         assert play(write, hang_up_at=wait).unfinished == [], wait
 
 
-@pytest.mark.slow
 def test_a_fire_that_waits_for_the_join_does_not_surprise_its_client_later():
     write = fire(LONG, not_joined, token="", meanwhile=start_seed, seconds=5)
     patient = play(write)

@@ -22,6 +22,8 @@ from tests.agent.config.test_spellings import load
 from tests.support.agents import eventually, parse_answer, raw_exchange, running
 from tests.support.tls import Certificates
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 PORTS = Ports(http=0, https=0, serf_lan=0)
 FIRE = "/v1/event/fire/deploy"
 
@@ -89,7 +91,6 @@ async def reload(one, https, **changes):
     return restart
 
 
-@pytest.mark.slow
 async def test_the_port_is_reported_and_ignores_the_rules_of_the_server_port(certificates):
     rpc = certificates.server(verify_incoming=True)
     async with (
@@ -113,7 +114,6 @@ async def test_a_stream_outlives_a_reload():
         assert not stream.content.is_eof()
 
 
-@pytest.mark.slow
 async def test_bodies_of_many_records_arrive_whole():
     value = bytes(range(256)) * 2000
     async with running(ports=PORTS, https=OPEN, server=True, bootstrap=True) as one:
@@ -124,7 +124,6 @@ async def test_bodies_of_many_records_arrive_whole():
             assert await answer.read() == value
 
 
-@pytest.mark.slow
 @pytest.mark.promise("The HTTPS port serves nothing without TLS 1.2 or later.")
 async def test_plain_http_and_older_versions_are_refused():
     older = client_tls(version=ssl.TLSVersion.TLSv1_2)
@@ -138,7 +137,6 @@ async def test_plain_http_and_older_versions_are_refused():
         assert (await fire(one, older), await fire(one)) == (None, 200)
 
 
-@pytest.mark.slow
 @pytest.mark.promise(
     "With `verify_incoming_https`, HTTPS answers only clients with a certificate of the CA."
 )
@@ -151,7 +149,6 @@ async def test_clients_are_verified(certificates, version):
         assert await fire(one, client_tls("web", version=version)) == 200
 
 
-@pytest.mark.slow
 @pytest.mark.promise("HTTPS has the same guards and limits as HTTP.")
 async def test_guards_know_the_scheme_and_the_names_in_the_certificate():
     async with running(ports=PORTS, https=OPEN) as one:
@@ -176,7 +173,6 @@ async def test_both_ports_share_the_limit_on_connections():
         assert await fire(one) == 200
 
 
-@pytest.mark.sampled
 @pytest.mark.promise("HTTPS stays off if its settings are unusable.")
 @pytest.mark.parametrize(
     ("keys", "reason"),
@@ -203,7 +199,6 @@ async def test_unusable_settings_prevent_neither_start_nor_reload(tmp_path, keys
     assert reason in json.dumps(shown["Stats"])
 
 
-@pytest.mark.slow
 async def test_a_reload_opens_the_port_once_it_has_a_certificate_and_is_free(caplog):
     with socket.create_server(("127.0.0.1", 0)) as busy:
         async with running(ports=replace(PORTS, https=busy.getsockname()[1])) as one:
@@ -215,7 +210,6 @@ async def test_a_reload_opens_the_port_once_it_has_a_certificate_and_is_free(cap
             assert one.monitor.https_warnings == []
 
 
-@pytest.mark.slow
 @pytest.mark.promise("A reload keeps the old certificate if the new one is unusable.")
 async def test_blocking_queries_outlive_bad_and_renewed_certificates(certificates):
     certificates.make("expired", days=1, ago=3)
@@ -234,7 +228,6 @@ async def test_blocking_queries_outlive_bad_and_renewed_certificates(certificate
         assert (await waiting)[0]["Name"] == "deploy"
 
 
-@pytest.mark.slow
 @pytest.mark.promise(
     "A reload that admits fewer client certificates closes the open HTTPS connections."
 )
@@ -250,7 +243,6 @@ async def test_stricter_verification_ends_queries_and_answers_the_reload(before)
             await waiting
 
 
-@pytest.mark.slow
 async def test_a_removed_port_keeps_its_verification_until_the_restart():
     async with running(ports=PORTS, https=VERIFYING) as one:
         assert "ports.https" in await reload(one, OPEN, ports=replace(PORTS, https=-1))
@@ -300,14 +292,12 @@ async def test_handshakes_rest_as_long_as_they_work(monkeypatch):
     assert ran == pytest.approx({"a": 0, "finishing": 0.01, "b": 0.02}, abs=0.001)
 
 
-@pytest.mark.slow
 async def test_all_clients_of_a_burst_are_served(monkeypatch):
     monkeypatch.setattr(handshakes, "SLICE", 1e-9)  # every step has to wait
     async with running(ports=PORTS, https=OPEN) as one:
         assert await asyncio.gather(*(fire(one) for _ in range(20))) == [200] * 20
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "cause"), [("expired", "has expired"), ("gone", "not served")])
 async def test_a_reload_says_that_https_still_does_not_work(certificates, name, cause):
     certificates.make("expired", days=1, ago=3)

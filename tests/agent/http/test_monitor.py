@@ -13,6 +13,8 @@ from agent.logs.stream import LogEntry
 from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 PATH = "/v1/agent/monitor"
 
 
@@ -58,7 +60,6 @@ async def test_earlier_log_lines_are_not_replayed(one: TestAgent) -> None:
         assert (await next_line(reader)).endswith("after")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "seen"),
     [

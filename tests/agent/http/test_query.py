@@ -79,7 +79,6 @@ def test_percent_encoding_is_undone_once_and_keeps_any_byte() -> None:
     assert unquote("%C3%A4ä") == "ää"
 
 
-@pytest.mark.slow
 @given(st.text(alphabet=st.characters(codec="utf-8")) | st.from_regex(r"[a-z%=&+0-9;]{0,40}"))
 def test_any_query_gives_a_blocking_query_or_a_documented_error(query: str) -> None:
     status = 200

@@ -11,6 +11,8 @@ from agent.http.protocol import HttpProtocol
 from tests.support.agents import eventually, raw_exchange, running
 from tests.support.forwarding import SERVER, serve
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 START = b"PUT /x HTTP/1.1\r\nHost: localhost\r\n"
 TYPE = b"Content-Type: text/plain\r\n"
 CLOSE = b"Connection: close\r\n"
@@ -53,7 +55,6 @@ async def test_the_first_content_type_counts_in_each_request_of_a_connection(ech
     assert seen == [("text/plain", b"1")] * 3
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "headers",
     [
@@ -118,7 +119,6 @@ def draw_pieces(dice, data):
 
 
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(8))
 async def test_no_body_changes_however_requests_are_cut_or_pipelined(echo, seed):
     one, seen = echo

@@ -14,6 +14,8 @@ from tests.support.forwarding import KEY, encrypted, join, server
 from tests.support.invented import CALM
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 ACLS = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "pool": CALM}
 RULES = 'agent "" { policy = "read" } event "" { policy = "write" } node "" { policy = "read" }'
 STREAMS = [
@@ -54,7 +56,6 @@ async def reading(agent, method, target):
             task.cancel()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("method", "target"), STREAMS)
 @pytest.mark.parametrize("change", ["destroy/t", "update"])
 async def test_a_destroyed_or_narrowed_token_ends_its_stream(agents, method, target, change):
@@ -65,7 +66,6 @@ async def test_a_destroyed_or_narrowed_token_ends_its_stream(agents, method, tar
         assert b"Receipts" not in await asyncio.wait_for(stream, 10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("method", "target"), STREAMS)
 async def test_a_failed_lookup_ends_no_stream(agents, method, target, monkeypatch):
     one, web = agents

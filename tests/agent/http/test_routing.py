@@ -256,7 +256,6 @@ def test_strict_mode_has_one_method_per_endpoint(path: str) -> None:
     assert refusal(strict.check_method, route, "HEAD").status == 405
 
 
-@pytest.mark.slow
 @given(st.text(max_size=40) | st.from_regex(r"/[a-z/.%0-9?]{0,40}"))
 def test_any_target_is_clean_or_rejected_and_redirects_terminate(text: str) -> None:
     answers: list[int] = []

@@ -2,8 +2,9 @@
 
 import pytest
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.sampled
+
 @pytest.mark.parametrize(
     ("method", "target"),
     [
@@ -32,7 +33,6 @@ async def test_a_read_warns_of_a_second_value(one, target, caplog):
     assert "only the first counts" in caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "target",
     [

@@ -37,7 +37,7 @@ from tests.support.forwarding import (
 from tests.support.tls import PROVED, Certificates
 lazy from tests.support.agents import TestAgent
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops, pytest.mark.usefixtures("no_sync")]
 
 MUTUAL = {"verify_incoming": True}
 HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"
@@ -63,7 +63,6 @@ def client_context(certificates: Certificates) -> ssl.SSLContext:
 # Accepted clients
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
     ("servers", "clients", "certificate"),
@@ -92,7 +91,6 @@ async def test_requests_get_through(
         assert "refused_tls" not in stats(one)
 
 
-@pytest.mark.slow
 async def test_a_server_of_another_datacenter_has_another_name(certificates: Certificates) -> None:
     tls = [certificates.server(dc, **PROVED, **MUTUAL) for dc in ("dc1", "dc2")]
     async with server("one", "dc1", tls=tls[0]) as one, server("two", "dc2", tls=tls[1]) as two:
@@ -113,7 +111,6 @@ async def test_a_server_of_another_datacenter_has_another_name(certificates: Cer
 # Refused clients
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("servers", "clients", "reason"),
     [
@@ -149,7 +146,6 @@ async def test_a_refusal_names_file_and_reason(
         assert reason.format(certificates.folder) in answer.text
 
 
-@pytest.mark.slow
 async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
     certificates: Certificates,
 ) -> None:
@@ -165,7 +161,6 @@ async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
 # The gate
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sent", [b"", HELLO[:1], HELLO, None])
 async def test_silent_clients_are_cut_during_the_handshake_and_after(
     sent: bytes | None, certificates: Certificates
@@ -185,7 +180,6 @@ async def test_silent_clients_are_cut_during_the_handshake_and_after(
         await eventually(lambda: not len(one.listener.gate))
 
 
-@pytest.mark.slow
 async def test_connections_with_tls_are_counted(certificates: Certificates) -> None:
     # With the default grace period, slow handshakes would get the first connection evicted.
     limits, tls = GateLimits(per_client=2, silence=60), certificates.server()
@@ -198,7 +192,6 @@ async def test_connections_with_tls_are_counted(certificates: Certificates) -> N
         await eventually(lambda: not len(one.listener.gate))
 
 
-@pytest.mark.slow
 async def test_a_client_that_reads_nothing_is_cut(certificates: Certificates) -> None:
     limits, tls = GateLimits(write_timeout=0.2), certificates.server()
     async with running("one", forward_limits=limits, tls=tls, **SERVER) as one:
@@ -219,7 +212,6 @@ def big(answer: bytes) -> Any:
     return WholeAnswer(200, {}, answer)
 
 
-@pytest.mark.slow
 async def test_a_client_that_hangs_up_ends_its_blocking_query(certificates: Certificates) -> None:
     ended = asyncio.Event()
 
@@ -247,7 +239,6 @@ async def test_a_client_that_hangs_up_ends_its_blocking_query(certificates: Cert
 # Certificates that change
 
 
-@pytest.mark.slow
 async def test_certificates_are_read_again_at_a_reload(certificates: Certificates) -> None:
     tls, client = certificates.server(), certificates.settings(**PROVED)
     async with server("one", "dc1", tls=tls) as one, running("web", tls=client) as web:
@@ -269,7 +260,6 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
         assert (await web.get("/x")).status == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_no_request_is_lost_while_running_agents_switch_to_tls(
     key: bytes | None, certificates: Certificates
@@ -311,7 +301,6 @@ def leader_request() -> bytes:
     return f"{head}Content-Type: application/octet-stream\r\n\r\n".encode() + body
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("had_certificate", "with_tls", "status"),
     [(False, False, b" 403 "), (True, False, b" 403 "), (True, True, b" 200 ")],
@@ -341,7 +330,6 @@ async def test_connections_from_before_a_reload_end_with_their_next_answer(
         writer.close()
 
 
-@pytest.mark.slow
 async def test_a_reload_with_a_damaged_certificate_changes_nothing(
     certificates: Certificates,
 ) -> None:
@@ -368,7 +356,6 @@ async def test_an_agent_with_an_expired_certificate_runs_and_says_so(
     assert record.getMessage().startswith(f"tls: {path} has expired on ")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("certificate", "ca", "is_server", "reason"),
     [
@@ -408,7 +395,6 @@ def test_a_private_key_that_every_user_may_read_is_a_warning(certificates: Certi
         assert remarks == ([expected] if warned else [])
 
 
-@pytest.mark.slow
 def test_an_agent_without_tls_imports_no_tls_modules() -> None:
     code = """
 import asyncio, sys

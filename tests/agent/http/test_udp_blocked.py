@@ -11,6 +11,8 @@ from gossip import Cluster, Config, MemberFailed
 from simulations.local.ports import Ports
 from tests.support.agents import FAST, TestAgent, eventually, running
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 HOST = "127.0.0.1"
 WATCHED = 3.0  # seconds: fifteen probes
 

@@ -4,8 +4,9 @@ import pytest
 
 from tests.support.agents import running
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.sampled
+
 @pytest.mark.parametrize(
     ("request_line", "status", "text"),
     [

@@ -15,6 +15,8 @@ from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, two_datacenters
 from tests.support.wall_clock import TEN_YEARS, jumps, set_wall_clock
 
+pytestmark = pytest.mark.slow
+
 
 async def members_index(agent: TestAgent) -> int:
     return (await agent.get("/v1/agent/members")).index
@@ -61,7 +63,6 @@ async def test_r10_clock_jumps_do_not_change_the_wait_of_a_blocking_query(
         assert 0.2 <= time.monotonic() - started < 10
 
 
-@pytest.mark.slow
 async def test_r10_forwarding_works_while_the_clock_jumps(monkeypatch: pytest.MonkeyPatch) -> None:
     set_wall_clock(monkeypatch, jumps)
     async with two_datacenters(KEY) as (web1, _, _, web2):
@@ -69,7 +70,6 @@ async def test_r10_forwarding_works_while_the_clock_jumps(monkeypatch: pytest.Mo
         await eventually(web2.agent.events.recent)
 
 
-@pytest.mark.slow
 async def test_r10_an_agent_rejoins_after_a_restart_with_the_clock_set_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

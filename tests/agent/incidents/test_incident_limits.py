@@ -10,6 +10,8 @@ from tests.agent.incidents.plan import Fault, Kind, Plan, Twist
 from tests.agent.incidents.record import Episode, Message, Record, Span
 from tests.agent.incidents.rules import judge
 
+pytestmark = pytest.mark.slow
+
 NAMES = tuple(f"m{number}" for number in range(9))
 SMALLER = NAMES[:4]
 LARGER = NAMES[4:]
@@ -79,7 +81,6 @@ def test_the_same_holds_for_an_unhealthy_member(ahead, is_wrong):
     assert ("app-held" in broken(record)) is is_wrong
 
 
-@pytest.mark.slow
 def test_an_agent_whose_clock_is_an_hour_ahead_notifies_during_a_hold(monkeypatch):
     class Ahead(faults.Fleet):
         def __init__(self, *arguments):
@@ -155,7 +156,6 @@ FOUND = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("plan", "rules"), FOUND.values(), ids=FOUND)
 def test_agents_tell_different_parts_of_a_short_split(plan, rules):
     assert broken(faults.run(plan)) == rules

@@ -77,15 +77,14 @@ BUGS = {
 }
 
 
+@pytest.mark.search(seed=[1, 3])
 @pytest.mark.any_seed
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_notifications_tell_the_truth_under_random_faults(seed):
     assert judge(faults.run(draw(seed, list(Kind), 3))) == []
 
 
-@pytest.mark.parametrize(
-    "fault", [pytest.param(KILL, marks=pytest.mark.quick), SWITCH, REMOVAL, CLOCKS, MAINTENANCE]
-)
+@pytest.mark.parametrize("fault", [KILL, SWITCH, REMOVAL, CLOCKS, MAINTENANCE])
 def test_no_rule_is_broken_without_a_planted_bug(fault):
     assert violations(fault) == []
 

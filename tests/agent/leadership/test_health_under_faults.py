@@ -135,7 +135,6 @@ async def test_l11_exactly_the_running_nodes_pass_20_s_after_a_server_leads_and_
             await healthy_are(first, cluster.running(), within=20, not_before=judged)
 
 
-@pytest.mark.slow
 async def test_a_node_that_died_with_the_server_is_critical_until_it_returns_or_is_forced_out():
     async with datacenter(3) as cluster:
         server, returns, stays_dead = cluster.agents
@@ -153,7 +152,6 @@ async def test_a_node_that_died_with_the_server_is_critical_until_it_returns_or_
         await removed(server, stays_dead.name)
 
 
-@pytest.mark.slow
 async def test_a_disk_error_is_named_and_its_writes_are_repeated_within_seconds():
     async with datacenter(3) as cluster:
         server, sick, dead = cluster.agents
@@ -185,7 +183,6 @@ async def test_a_disk_error_is_named_and_its_writes_are_repeated_within_seconds(
         assert await autopilot() == (200, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("servers", [1, 0])
 async def test_force_leave_works_at_an_agent_that_joined_after_the_failure(servers):
     async with LocalCluster(3, servers=servers, bootstrap=True) as cluster:
@@ -210,7 +207,6 @@ async def test_force_leave_works_at_an_agent_that_joined_after_the_failure(serve
             await removed(first, pruned.name)
 
 
-@pytest.mark.slow
 async def test_a_paused_member_that_was_forced_to_leave_returns_with_its_services():
     async with datacenter(3) as cluster:
         server, _, paused = cluster.agents

@@ -18,7 +18,7 @@ from tests.support import internals
 from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, know, server, servers_at, stats
 
-pytestmark = pytest.mark.usefixtures("no_sync")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_sync")]
 
 GONE = {"nodes": 1, "services": 1, "checks": 1}
 
@@ -53,7 +53,6 @@ async def register(agent: TestAgent, query: str = "", **body: Any) -> tuple[int,
     return answer.status, answer.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_every_agent_answers_for_the_leader(key: bytes | None) -> None:
     async with datacenter(key) as (lead, follow, web):
@@ -71,7 +70,6 @@ async def test_every_agent_answers_for_the_leader(key: bytes | None) -> None:
         assert stats(follow).get("served", 0) == 0
 
 
-@pytest.mark.slow
 async def test_a_blocking_query_waits_at_the_leader() -> None:
     async with datacenter() as (lead, _, web):
         before = (await web.get("/v1/catalog/service/db")).index
@@ -82,7 +80,6 @@ async def test_a_blocking_query_waits_at_the_leader() -> None:
         assert [row["ServiceID"] for row in answer.json] == ["db"]
 
 
-@pytest.mark.slow
 async def test_a_client_reaches_the_leader_through_another_server() -> None:
     async with datacenter() as (lead, follow, web):
         (other,) = [one for one in web.agent.servers.of("dc1") if not one.bootstrap]
@@ -92,7 +89,6 @@ async def test_a_client_reaches_the_leader_through_another_server() -> None:
         assert (stats(follow)["served"], stats(lead)["served"]) == (2, 2)
 
 
-@pytest.mark.slow
 async def test_near_agent_refers_to_the_agent_that_received_the_request() -> None:
     async with datacenter() as (lead, _, web):
         await eventually(lambda: len(lead.agent.cluster.coordinates()) == 3)
@@ -101,7 +97,6 @@ async def test_near_agent_refers_to_the_agent_that_received_the_request() -> Non
             assert nodes[0]["Node"] == agent.name
 
 
-@pytest.mark.slow
 async def test_without_a_leader_servers_and_clients_say_so() -> None:
     async with server("one", "dc1") as one, running("web", datacenter="dc1") as web:
         answer = await one.get("/v1/catalog/nodes")
@@ -117,7 +112,6 @@ async def test_without_a_leader_servers_and_clients_say_so() -> None:
         assert (await web.get("/v1/catalog/datacenters")).json == ["dc1"]
 
 
-@pytest.mark.slow
 async def test_a_forwarding_loop_between_servers_ends_quickly() -> None:
     async with server("one", "dc1") as one, server("two", "dc1") as two:
         await join(two, one)
@@ -131,7 +125,6 @@ async def test_a_forwarding_loop_between_servers_ends_quickly() -> None:
         assert stats(one)["served"] + stats(two)["served"] == 3
 
 
-@pytest.mark.slow
 async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
     async with leading("lead", "dc1") as lead, server("one", "dc1") as one:
         await join(one, lead)
@@ -148,7 +141,6 @@ async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
 # Other datacenters
 
 
-@pytest.mark.slow
 async def test_remote_catalog_requests_reach_that_datacenters_leader() -> None:
     async with (
         datacenter() as (lead1, _, web),
@@ -191,7 +183,6 @@ def status(lead: TestAgent, node: str) -> list[str]:
     return [str(check.status) for check in lead.store.catalog.node_checks(node)]
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for_good() -> None:
     async with leading("lead", "dc1", pool=HASTY) as lead:
@@ -218,7 +209,6 @@ async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for
             await eventually(lambda: lead.store.catalog.counts() == GONE)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
     async with (
@@ -241,7 +231,6 @@ async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
         assert status(lead, "alive") == ["passing"]
 
 
-@pytest.mark.slow
 async def test_a_restarted_leader_keeps_its_catalog_including_absent_members() -> None:
     with TemporaryDirectory() as folder:
         async with (
@@ -266,7 +255,6 @@ async def test_a_damaged_catalog_stops_the_start_and_says_what_to_do(tmp_path: A
             pass
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failed_node_stays_listed_and_critical_after_the_leaders_restart(tmp_path) -> None:
     settings = {"data_dir": str(tmp_path), "pool": HASTY}
@@ -294,7 +282,6 @@ async def test_a_failed_node_stays_listed_and_critical_after_the_leaders_restart
         await eventually(lambda: lead.store.catalog.node("web") is None)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failed_server_stays_listed_in_the_wan_pool_after_a_restart(tmp_path) -> None:
     def is_failed(agent: TestAgent) -> bool:

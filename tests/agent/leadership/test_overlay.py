@@ -13,7 +13,7 @@ from tests.agent.leadership.test_returns import SHOP, passes
 from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import join, server
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 PASSING = "/v1/health/service/shop?passing"
 FULL = DiskError("the disk is full")
@@ -49,7 +49,6 @@ async def after(agent, target, answer, wait="9s"):
     return await agent.get(f"{target}{mark}index={answer.index}&wait={wait}")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "says"),
     [
@@ -88,7 +87,6 @@ async def test_a_query_wakes_when_the_node_dies_and_when_it_returns(target, says
             assert back.index > dead.index
 
 
-@pytest.mark.slow
 async def test_the_node_stays_out_and_no_change_is_missed_when_the_disk_works_again():
     async with datacenter() as (one, two):
         alive = await one.get(PASSING)
@@ -112,7 +110,6 @@ async def test_the_node_stays_out_and_no_change_is_missed_when_the_disk_works_ag
         assert (await after(one, PASSING, changed)).index == one.store.index
 
 
-@pytest.mark.slow
 async def test_a_node_that_has_left_stays_out_after_it_is_pruned():
     async with datacenter() as (one, two):
         alive = await one.get(PASSING)
@@ -126,7 +123,6 @@ async def test_a_node_that_has_left_stays_out_after_it_is_pruned():
             assert (await one.get(PASSING)).json == []
 
 
-@pytest.mark.slow
 async def test_a_disk_that_hangs_counts_too():
     async with datacenter() as (one, two):
         alive, works, commit = await one.get(PASSING), asyncio.Event(), one.store.engine.commit
@@ -142,7 +138,6 @@ async def test_a_disk_that_hangs_counts_too():
         assert answer.json == []
 
 
-@pytest.mark.slow
 async def test_a_store_that_works_gives_its_own_index():
     async with datacenter() as (one, two):
         alive = await one.get(PASSING)
@@ -154,7 +149,6 @@ async def test_a_store_that_works_gives_its_own_index():
         assert dead.index == (await one.get(PASSING)).index == check.modify_index
 
 
-@pytest.mark.slow
 async def test_a_server_that_does_not_lead_overlays_only_while_the_store_refuses_writes():
     async with datacenter() as (one, two):
         with (

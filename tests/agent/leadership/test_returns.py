@@ -17,7 +17,7 @@ from tests.agent.local import test_anti_entropy_schedule as schedule
 from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import join, server
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 SHOP = json.dumps({"Name": "shop", "Check": {"TTL": "1h", "Status": "passing"}}).encode()
 
@@ -58,7 +58,6 @@ async def test_a_machine_that_returns_before_its_application_never_passes():
         assert (await one.get(target)).json == []
 
 
-@pytest.mark.slow
 async def test_a_returning_agent_gets_a_session_at_once():
     async with after_a_crash() as (one, ports), running("two", ports=ports) as two:
         await join(two, one)
@@ -67,7 +66,6 @@ async def test_a_returning_agent_gets_a_session_at_once():
         assert schedule.now() - began < 1
 
 
-@pytest.mark.slow
 async def test_a_session_of_a_dead_node_is_refused_at_once():
     async with after_a_crash() as (one, _):
         began = schedule.now()
@@ -115,7 +113,6 @@ async def test_a_member_whose_checks_are_all_critical_is_not_asked():
         await eventually(passing, within=0.1)
 
 
-@pytest.mark.slow
 async def test_a_thousand_agents_sync_a_few_at_a_time_and_none_passes_before():
     syncing, synced, most = set(), set(), 0
 
@@ -134,7 +131,6 @@ async def test_a_thousand_agents_sync_a_few_at_a_time_and_none_passes_before():
         assert (len(passing()), most) == (1000, 16)
 
 
-@pytest.mark.slow
 async def test_l11_silent_members_pass_within_20_s_however_many_they_are():
     async def answer(_name):
         await asyncio.sleep(3)

@@ -18,7 +18,7 @@ from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import SERVER, join
 lazy from agent.model.tags import Claim
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 FAILED = MemberStatus.FAILED
 SOON = 2.0
@@ -94,7 +94,6 @@ async def noted(agent: TestAgent, leader: str) -> None:
     await eventually(is_noted, within=SOON)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("One server leads each datacenter.")
 @pytest.mark.parametrize("newer_joins", [True, False])
 async def test_the_longest_serving_leader_wins(
@@ -127,7 +126,6 @@ async def test_the_longest_serving_leader_wins(
         assert f"leader=zoe catalog={tmp_path}/abe/catalog.db" in line
 
 
-@pytest.mark.slow
 async def test_agents_register_their_services_with_the_winner(tmp_path: Path) -> None:
     async with (
         leading("old", tmp_path) as old,
@@ -190,7 +188,6 @@ async def test_clients_that_ask_during_the_change_get_an_answer_or_an_error(tmp_
         assert (answer.status, len(answer.json)) == (200, 1)
 
 
-@pytest.mark.slow
 async def test_leader_and_follower_keep_their_roles_after_a_restart(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old:
         claim = claim_of(old)
@@ -222,7 +219,6 @@ async def test_leader_and_follower_keep_their_roles_after_a_restart(tmp_path: Pa
                 assert await knows(new, "web")
 
 
-@pytest.mark.slow
 async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
     tmp_path: Path,
 ) -> None:
@@ -245,7 +241,6 @@ async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
             assert await knows(old_again, "web")
 
 
-@pytest.mark.slow
 async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)
@@ -259,7 +254,6 @@ async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> 
         assert await register(new, "web") == (200, "true")
 
 
-@pytest.mark.slow
 async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_restart(
     tmp_path: Path,
 ) -> None:
@@ -272,7 +266,6 @@ async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_rest
         await eventually(lambda: new.agent.leads)
 
 
-@pytest.mark.slow
 async def test_a_follower_saves_its_leader_once_the_disk_works_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -289,7 +282,6 @@ async def test_a_follower_saves_its_leader_once_the_disk_works_again(
         await noted(new, "old")
 
 
-@pytest.mark.slow
 async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -307,7 +299,6 @@ async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
         assert await register(new, "web") == (200, "true")
 
 
-@pytest.mark.slow
 async def test_a_clock_that_jumps_back_changes_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -319,7 +310,6 @@ async def test_a_clock_that_jumps_back_changes_nothing(
         assert claim_of(old) == claim
 
 
-@pytest.mark.slow
 async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
     tmp_path: Path,
 ) -> None:
@@ -339,7 +329,6 @@ async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
             await one_leads(new_again, dev)
 
 
-@pytest.mark.slow
 async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)
@@ -365,7 +354,6 @@ async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
                 assert not await knows(agent, "lost")
 
 
-@pytest.mark.slow
 async def test_a_blocking_query_that_began_at_the_other_leader_is_answered_at_once(
     tmp_path: Path,
 ) -> None:

@@ -8,6 +8,8 @@ import pytest
 from agent.config.blocks import GossipTuning
 from tests.agent.released.machines import SERVER, WEB, new_machines
 
+pytestmark = pytest.mark.slow
+
 SECONDS = 200.0
 GRACE = {"gossip_lan": GossipTuning(silence_grace=SECONDS)}
 
@@ -51,7 +53,6 @@ def test_a_restarted_server_keeps_a_paused_members_session_for_the_grace(machine
     assert not is_passing(machines)
 
 
-@pytest.mark.slow
 def test_a_member_that_was_forced_out_meanwhile_as_serf_does_it_gets_no_grace(machines):
     machines.pause("db")
     machines.wait(10)
@@ -66,7 +67,6 @@ def test_a_member_that_was_forced_out_meanwhile_as_serf_does_it_gets_no_grace(ma
     machines.until(lambda: not has_session(machines), within=15)
 
 
-@pytest.mark.slow
 def test_a_force_leave_after_the_restart_ends_the_session(machines):
     machines.pause("db")
     machines.wait(10)
@@ -79,7 +79,6 @@ def test_a_force_leave_after_the_restart_ends_the_session(machines):
     machines.until(lambda: not has_session(machines), within=5)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("flags", ["", "-prune"])
 def test_a_paused_member_that_is_forced_out_counts_as_removed(machines, flags):
     machines.pause("db")
@@ -96,7 +95,6 @@ def test_a_paused_member_that_is_forced_out_counts_as_removed(machines, flags):
         assert machines.members(name).get("db") in {None, None if flags else "left"}
 
 
-@pytest.mark.slow
 def test_a_running_member_that_is_forced_out_keeps_its_session_and_its_grace(machines):
     machines.gossip("witness", "force-leave -prune db")
     machines.wait(2)

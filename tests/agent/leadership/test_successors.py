@@ -105,7 +105,6 @@ def test_a_successor_that_dies_before_its_admission_fails_and_is_removed(machine
     assert_fails_and_goes(machines)
 
 
-@pytest.mark.slow
 def test_a_restarted_server_removes_a_dead_successor(machines):
     replace_web(machines)
     machines.kill("second")
@@ -115,7 +114,6 @@ def test_a_restarted_server_removes_a_dead_successor(machines):
     assert_fails_and_goes(machines)
 
 
-@pytest.mark.slow
 def test_a_pruned_member_that_registers_and_dies_is_removed(machines):
     start_web(machines, "first")
     machines.pause("first")
@@ -133,7 +131,6 @@ def test_a_pruned_member_that_registers_and_dies_is_removed(machines):
     assert_fails_and_goes(machines)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_living_successor_passes_at_once_and_keeps_passing(machines, restarts):
     replace_web(machines)
@@ -146,7 +143,6 @@ def test_a_living_successor_passes_at_once_and_keeps_passing(machines, restarts)
     assert serf_health(machines) == [("passing", ALIVE)]
 
 
-@pytest.mark.slow
 def test_the_successor_of_a_dead_successor_passes_at_once_and_keeps_passing(machines):
     replace_web(machines)
     machines.kill("second")
@@ -156,7 +152,6 @@ def test_the_successor_of_a_dead_successor_passes_at_once_and_keeps_passing(mach
     assert_keeps_passing(machines, "third")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"role": "shop"}])
 def test_a_newcomer_passes_at_once_and_keeps_passing(machines, settings):
     start_web(machines, "first", **settings)
@@ -166,7 +161,6 @@ def test_a_newcomer_passes_at_once_and_keeps_passing(machines, settings):
     assert_keeps_passing(machines, "first")
 
 
-@pytest.mark.slow
 def test_a_successor_gets_no_session_before_its_admission(machines):
     replace_web(machines)
 
@@ -178,7 +172,6 @@ def test_a_successor_gets_no_session_before_its_admission(machines):
     machines.put("second", "/v1/session/create", {})
 
 
-@pytest.mark.slow
 def test_a_restarted_server_keeps_the_check_and_session_of_a_member_that_it_does_not_know(machines):
     start_web(machines, "first")
     machines.put("first", "/v1/session/create", {})
@@ -199,7 +192,6 @@ def test_a_restarted_server_keeps_the_check_and_session_of_a_member_that_it_does
         assert machines.get("server", "/v1/session/node/web")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("through", ["server", "side"])
 @pytest.mark.parametrize("details", [{}, LIKE_AN_AGENT], ids=["plain", "like an agent"])
 def test_an_external_node_gets_no_serf_health_and_stays(machines, details, through):
@@ -211,7 +203,6 @@ def test_an_external_node_gets_no_serf_health_and_stays(machines, details, throu
     assert serf_health(machines) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("details", [{}, LIKE_AN_AGENT], ids=["plain", "like an agent"])
 def test_an_external_node_takes_a_dead_successors_name_without_its_services(machines, details):
     replace_web(machines)
@@ -226,7 +217,6 @@ def test_an_external_node_takes_a_dead_successors_name_without_its_services(mach
     assert passing(machines) == []
 
 
-@pytest.mark.slow
 def test_a_service_that_a_user_adds_to_a_successors_node_does_not_make_it_external(machines):
     replace_web(machines)
     machines.kill("second")

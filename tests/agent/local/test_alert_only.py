@@ -14,7 +14,7 @@ from tests.agent.http.api.test_expect_checks import RARELY, confirm, deploy, fle
 from tests.support.agents import eventually
 
 # ruff: noqa: F811 - the fixture
-pytestmark = [pytest.mark.virtual_time, pytest.mark.slow]
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 GATE = "-healthy=4s -wait=20s"
 DONE = "Done: 1 handled."
@@ -31,7 +31,6 @@ async def add_job(fleet, **more):
     assert (await fleet.agents["w1"].put("/v1/agent/check/register", body)).status == 200
 
 
-@pytest.mark.quick
 async def test_it_is_critical_and_reported_but_stops_nothing(fleet):
     w1 = fleet.agents["w1"]
     await take_over(w1.agent, w1.agent.config.replace(report_checks=1.0))

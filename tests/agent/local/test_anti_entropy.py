@@ -17,6 +17,8 @@ from gossip.wire.address import join_host_port
 from tests.support.agents import HASTY, TestAgent, agent_config, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
 
+pytestmark = pytest.mark.slow
+
 TTL = {"TTL": "1h"}
 
 
@@ -61,7 +63,6 @@ async def register(agent: TestAgent, name: str, **values: Any) -> None:
     assert (answer.status, answer.text) == (200, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_a_registration_reaches_the_catalog_before_the_response(
     key: bytes | None,
@@ -112,7 +113,6 @@ async def test_agents_still_register_services_where_clients_are_blocked() -> Non
             assert (await agent.put("/v1/catalog/register", entry)).status == 403
 
 
-@pytest.mark.slow
 async def test_a_comparison_repairs_the_catalog_and_leaves_what_gossip_wrote() -> None:
     async with datacenter() as (lead, _, web):
         await register(web, "db", Check=TTL)
@@ -142,7 +142,6 @@ async def test_a_comparison_repairs_the_catalog_and_leaves_what_gossip_wrote() -
         await eventually(repaired)
 
 
-@pytest.mark.slow
 async def test_a_node_that_is_removed_from_the_catalog_comes_back_whole() -> None:
     async with datacenter() as (lead, _, web):
         await register(web, "db", Check=TTL)
@@ -158,7 +157,6 @@ async def test_a_node_that_is_removed_from_the_catalog_comes_back_whole() -> Non
         assert known.node.id == web.agent.node_id
 
 
-@pytest.mark.slow
 async def test_comparisons_without_a_difference_do_not_move_the_index() -> None:
     async with datacenter() as (lead, follow, web):
         for agent in (lead, follow, web):
@@ -174,7 +172,6 @@ async def test_comparisons_without_a_difference_do_not_move_the_index() -> None:
         assert lead.store.index == index
 
 
-@pytest.mark.slow
 async def test_the_catalog_shows_the_node_as_consul_shows_it() -> None:
     async with (
         server("lead", "dc1", bootstrap=True) as lead,
@@ -193,7 +190,6 @@ async def test_the_catalog_shows_the_node_as_consul_shows_it() -> None:
         assert (await web.get("/v1/agent/self")).json["Meta"] == {"rack": "r1"}
 
 
-@pytest.mark.slow
 async def test_changed_metadata_is_synced_after_a_reload() -> None:
     async with datacenter() as (lead, _, web):
         assert await take_over(web.agent, web.agent.config.replace(node_meta={"rack": "r2"})) == []
@@ -205,7 +201,6 @@ async def test_changed_metadata_is_synced_after_a_reload() -> None:
         await eventually(lambda: meta() == {"consul-network-segment": "", "rack": "r2"})
 
 
-@pytest.mark.slow
 async def test_tag_override_adopts_the_catalogs_tags() -> None:
     async with datacenter() as (lead, _, web):
         await register(web, "db", Tags=["replica"], EnableTagOverride=True)
@@ -228,7 +223,6 @@ async def test_tag_override_adopts_the_catalogs_tags() -> None:
         assert tags("db") == ("primary",)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("token", ["two\nlines", "x" * 8193, "\u2603" * 2731])
 async def test_an_invalid_token_does_not_block_other_writes(
     token: str, caplog: pytest.LogCaptureFixture
@@ -246,7 +240,6 @@ async def test_an_invalid_token_does_not_block_other_writes(
         assert token not in caplog.text
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_all_agents_resync_when_the_leader_loses_its_catalog() -> None:
     async with running("web", datacenter="dc1", pool=HASTY) as web:
@@ -257,7 +250,6 @@ async def test_all_agents_resync_when_the_leader_loses_its_catalog() -> None:
                 await eventually(lambda lead=lead: lead.store.catalog.instances("db"))
 
 
-@pytest.mark.slow
 async def test_an_agent_that_leaves_does_not_come_back_into_the_catalog() -> None:
     async with datacenter() as (lead, _, web):
         await register(web, "db")
@@ -269,7 +261,6 @@ async def test_an_agent_that_leaves_does_not_come_back_into_the_catalog() -> Non
         assert lead.store.catalog.node("web") is None
 
 
-@pytest.mark.slow
 async def test_among_consuls_own_servers_an_agent_is_quiet(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -14,7 +14,7 @@ from agent.model.entries import Status
 from tests.agent.local.test_anti_entropy_schedule import UPDATE, Rig, moment, running
 from tests.support.agents import eventually
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 PASSING = {"TTL": "1h", "Status": "passing"}
 CRITICAL = {"TTL": "1h"}
@@ -85,7 +85,6 @@ async def test_a_failing_check_that_does_not_fit_alone_still_goes_with_its_servi
         assert catalog.checks.keys() == {"service:web"}
 
 
-@pytest.mark.slow
 async def test_thousands_of_small_checks_do_not_all_go_with_their_service():
     async with running(rig := Rig()) as catalog:
         await forget_writes(catalog)

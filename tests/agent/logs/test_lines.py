@@ -129,7 +129,6 @@ def test_early_lines_follow_the_banner(stream: io.StringIO) -> None:
     assert [line.rpartition(" ")[2] for line in lines[1:]] == ["early", "late"]
 
 
-@pytest.mark.slow
 def test_the_startup_buffer_is_bounded_and_loses_nothing(stream: io.StringIO) -> None:
     set_up("INFO", stream=stream)
     for number in range(MAX_BUFFERED + 1):

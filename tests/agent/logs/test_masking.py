@@ -15,6 +15,8 @@ from tests.support.agents import running
 from tests.support.every_route import requests
 from tests.support.forwarding import KEY, server
 
+pytestmark = pytest.mark.slow
+
 SECRET = "hush+hush"
 INVITATION = Invitation("dc1", "a2tra2tra2tra2tra2traw==", ("192.0.2.1:8301",)).encode()
 BODY = INVITATION.split(".")[1][:20]
@@ -57,7 +59,6 @@ def log(caplog):
     logging.getLogger().removeHandler(handler)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_no_route_repeats_a_token_of_a_mistyped_url(log):
     endless = ("/monitor", "/stream", "/leave")

@@ -13,6 +13,8 @@ from tests.support.consul_bodies import CHECK, MISSPELT, SECRET, SERVICE, TAKEN
 lazy from tests.support.agents import Answer, TestAgent
 lazy from tests.support.consul_bodies import Case
 
+pytestmark = pytest.mark.slow
+
 _NAMED = re.compile(r"(\w+) is ignored|are ignored: (\S+)")
 
 
@@ -35,7 +37,6 @@ async def test_consuls_bodies_are_taken_and_ignored_fields_are_logged(
         assert SECRET not in caplog.text
 
 
-@pytest.mark.slow
 async def test_misspelt_fields_are_rejected(leader: TestAgent) -> None:
     for case in MISSPELT:
         answer = await send(leader, case)
@@ -43,7 +44,6 @@ async def test_misspelt_fields_are_rejected(leader: TestAgent) -> None:
         assert answer.text.endswith(f'json: unknown field "{case.ignored}"')
 
 
-@pytest.mark.slow
 async def test_a_repeated_warning_is_limited_and_hides_no_other(
     leader: TestAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -55,7 +55,6 @@ async def test_a_repeated_warning_is_limited_and_hides_no_other(
     assert named(written).count("Shell") == 1
 
 
-@pytest.mark.slow
 async def test_definitions_load_from_files_with_the_same_warnings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -76,7 +75,6 @@ def test_a_generated_file_may_have_a_float_port_and_null_metadata() -> None:
     assert json.dumps([found.service.port, found.service.meta]) == '[8080, {"b": ""}]'
 
 
-@pytest.mark.slow
 async def test_registrations_survive_a_restart(tmp_path: Path) -> None:
     async def listed(agent: TestAgent) -> list[object]:
         checks = {check.definition.id: check.definition.kind for check in agent.agent.local.checks}

@@ -330,7 +330,6 @@ SERVICES = st.fixed_dictionaries(
 )
 
 
-@pytest.mark.slow
 @given(CHECKS)
 def test_a_check_round_trips(values: dict[str, Any]) -> None:
     found = check_definition(Body(values))
@@ -339,7 +338,6 @@ def test_a_check_round_trips(values: dict[str, Any]) -> None:
     assert again.headers == found.headers
 
 
-@pytest.mark.slow
 @given(SERVICES)
 def test_a_service_round_trips(values: dict[str, Any]) -> None:
     found = service_definition(Body(values))
@@ -353,7 +351,6 @@ KEYS = st.sampled_from(
 )  # fmt: skip
 
 
-@pytest.mark.slow
 @given(
     st.dictionaries(KEYS, ANY | st.dictionaries(KEYS, ANY) | st.lists(st.dictionaries(KEYS, ANY)))
 )

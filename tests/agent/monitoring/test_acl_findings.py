@@ -21,6 +21,8 @@ from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.invented import CALM
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.slow
+
 ACLS = {"acl_datacenter": "east", "acl_default_policy": "deny", "acl_ttl": 0, "pool": CALM}
 DATACENTERS = ("east", "west")
 AGENT = json.dumps({"ID": "agent", "Rules": 'node "" { policy = "write" }'}).encode()
@@ -64,7 +66,6 @@ async def test_a_lost_acl_datacenter_is_reported_at_server_and_client(sites):
     assert all(await asyncio.gather(acl_error(west), acl_error(web)))
 
 
-@pytest.mark.slow
 async def test_a_client_does_not_blame_the_acl_datacenter_for_its_own_server(sites):
     _, west, web = sites
     await west.listener.close()
@@ -73,7 +74,6 @@ async def test_a_client_does_not_blame_the_acl_datacenter_for_its_own_server(sit
     assert web.agent.acl.failure
 
 
-@pytest.mark.slow
 async def test_an_old_failure_is_not_reported_once_the_link_is_back(sites, monkeypatch):
     _, west, _ = sites
     with monkeypatch.context() as patch:
@@ -88,7 +88,6 @@ async def test_an_old_failure_is_not_reported_once_the_link_is_back(sites, monke
     await eventually(is_calm)
 
 
-@pytest.mark.slow
 async def test_a_destroyed_agent_token_is_a_refused_sync(sites, monkeypatch):
     monkeypatch.setattr("agent.local.anti_entropy.schedule.SERVER_INTERVAL", 0)
     east, _, web = sites
@@ -102,7 +101,6 @@ async def test_a_destroyed_agent_token_is_a_refused_sync(sites, monkeypatch):
     assert (view["State"], view["Headline"]) == ("sync", "The catalog refuses updates from web")
 
 
-@pytest.mark.slow
 async def test_a_client_names_a_silent_acl_datacenter_instead_of_its_leader(sites, monkeypatch):
     east, west, web = sites
     west.agent.config = west.agent.config.replace(acl_down_policy="deny")  # so it always waits

@@ -9,7 +9,7 @@ import pytest
 from gossip import Cluster, Config
 from tests.support.agents import eventually, running
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 LAN = {"probe_interval": 1.0, "probe_timeout": 0.5, "gossip_interval": 0.2, "suspicion_mult": 4}
 
@@ -41,7 +41,6 @@ async def states(agent, seconds):
     return seen
 
 
-@pytest.mark.slow
 async def test_general_loss_is_not_blamed_on_a_firewall(agent):
     dice = random.Random(1)
     network = cut(lambda _: dice.random() < 0.2)
@@ -52,7 +51,6 @@ async def test_general_loss_is_not_blamed_on_a_firewall(agent):
     assert (await states(agent, 45))[-1] == "well"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ends", [{"one", "a"}, {"a"}, {"one"}])
 async def test_blocked_udp_and_its_repair_are_not_loss(agent, ends):
     network = cut(ends.issubset)
@@ -62,7 +60,6 @@ async def test_blocked_udp_and_its_repair_are_not_loss(agent, ends):
     assert "loss" not in await states(agent, 21)
 
 
-@pytest.mark.slow
 async def test_an_agent_without_network_says_that_it_is_alone(agent):
     cut({"one"}.issubset, udp_only=False)
     assert set((await states(agent, 90))[12:]) == {"isolated"}

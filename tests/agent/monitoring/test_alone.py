@@ -15,6 +15,8 @@ from tests.support.agents import running
 from tests.support.notifying import CALM
 from tests.support.receivers import hook
 
+pytestmark = pytest.mark.slow
+
 NEVER_MET = "has never met another member"
 NOBODY = "127.0.0.1:1"
 virtual_time = pytest.mark.virtual_time
@@ -62,7 +64,6 @@ async def test_a_dev_agent_does_not_warn():
         assert await warnings(one) == {False}
 
 
-@pytest.mark.slow
 async def test_a_rollout_warns_once_at_its_start():
     async with running() as one:
         _, out, err = await cli(one, "event", "-batch=1", "-format=json", "deploy", "v1")
@@ -70,7 +71,6 @@ async def test_a_rollout_warns_once_at_its_start():
     assert NEVER_MET in json.loads(out)["Warnings"][0]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_the_overview_names_recent_callers_with_another_key():
     async with running(pool=CALM, **KEY) as one:
@@ -93,7 +93,6 @@ async def test_the_refusal_at_the_last_machine_names_its_seeds_file():
     assert (answer.status, "join.hcl or its retry_join" in answer.text) == (503, True)
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_a_lockout_is_reported_once_with_its_reason_and_resolved_by_a_join():
     async with (
@@ -116,7 +115,6 @@ async def test_a_lockout_is_reported_once_with_its_reason_and_resolved_by_a_join
         assert [body["state"] for body in receiver.bodies] == ["open", "resolved"]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_a_lockout_outlasts_a_restart_and_is_closed_without_seeds(tmp_path):
     async with hook() as receiver:
@@ -128,7 +126,6 @@ async def test_a_lockout_outlasts_a_restart_and_is_closed_without_seeds(tmp_path
         assert "no longer looks for its pool" in str(receiver.bodies[-1])
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_agent_whose_only_seed_is_itself_reports_nothing():
     async with hook() as receiver, notifying(receiver) as one:

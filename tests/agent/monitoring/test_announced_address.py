@@ -45,7 +45,6 @@ async def test_both_ends_name_a_closed_announced_port_also_once_it_flaps():
                 assert ":9, set -advertise or -advertise-port on this agent" in found["Next"]
 
 
-@pytest.mark.slow
 async def test_the_advice_stays_while_the_member_is_suspect_again():
     async with running(pool=LAN) as one, running("far", pool=LAN, advertise_port=9) as far:
         await far.agent.cluster.join([one.gossip])
@@ -58,7 +57,6 @@ async def test_the_advice_stays_while_the_member_is_suspect_again():
         assert "On far, set -advertise-port " in explanation["Next"]
 
 
-@pytest.mark.slow
 async def test_a_lost_datacenter_names_the_address_of_its_server():
     async with (
         server("one", "dc1", pool=LAN, bootstrap=True) as one,

@@ -15,7 +15,7 @@ from tests.support.agents import HASTY, eventually, running
 from tests.support.counted_work import calls_of
 from tests.support.invented import invented
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 ID = str(UUID(int=2))
 CALM = {"probe_interval": 1.0, "probe_timeout": 0.5, "gossip_interval": 0.2}
@@ -48,7 +48,6 @@ async def start():
         )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("pause", [1, 120])
 async def test_the_original_of_a_clone_is_named_while_it_runs(start, tmp_path, pause):
     seed = await start("web-1")
@@ -89,7 +88,6 @@ async def test_a_refused_copy_is_named_until_it_joins_with_its_own_id(start):
     await until(seed, "refused", is_shown=False, within=2)
 
 
-@pytest.mark.slow
 async def test_only_the_newest_refusals_are_kept(start):
     seed = await start("web-1", node_id=ID)
     for number in range(40):
@@ -98,7 +96,6 @@ async def test_only_the_newest_refusals_are_kept(start):
     assert (await until(seed, "refused"))["Summary"].startswith("32 machines")
 
 
-@pytest.mark.slow
 async def test_a_second_site_is_named_after_the_time_for_a_join(start):
     ours = await start("a", bootstrap=True, **SERVER)
     theirs = await start("b", **SERVER)
@@ -117,7 +114,6 @@ async def test_a_second_site_is_named_after_the_time_for_a_join(start):
         await until(agent, "namesake", is_shown=False)
 
 
-@pytest.mark.slow
 async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
     ours = await start("a", bootstrap=True, **SERVER)
     for name, datacenter in (("b", "dc2"), ("c", "dc1")):
@@ -129,7 +125,6 @@ async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
     assert [member.name for member in ours.agent.wan.namesakes()] == ["c.dc1"]
 
 
-@pytest.mark.slow
 async def test_a_second_site_that_has_failed_is_not_named(start):
     ours = await start("a", bootstrap=True, **(SERVER | {"pool": CALM | HASTY}))
     async with running("b", **SERVER) as theirs:
@@ -141,7 +136,6 @@ async def test_a_second_site_that_has_failed_is_not_named(start):
     assert await problem(ours, "namesake") is None
 
 
-@pytest.mark.slow
 async def test_a_member_that_has_admitted_both_names_both(start, monkeypatch):
     monkeypatch.setattr("agent.pools.names.Identities.admit", lambda *_: None)
     seed = await start("web-1")

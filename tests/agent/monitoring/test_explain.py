@@ -49,7 +49,6 @@ async def test_changes_block_and_resume():
             assert (await one.get(f"/v1/agent/members/{path}")).status == 404
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_bystander_asks_the_accuser():
     async with running(pool=PASSIVE) as one, running("two", pool=STEADY) as two:
@@ -73,7 +72,6 @@ async def test_a_bystander_asks_the_accuser():
     assert MemberSuspected not in [type(event) async for event in plain]
 
 
-@pytest.mark.slow
 async def test_evidence_hides_members_that_the_token_may_not_read():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:
@@ -135,7 +133,6 @@ async def output(agent, *words, zone="UTC"):
     return (await process.communicate())[0].decode()
 
 
-@pytest.mark.slow
 async def test_explain_and_top_show_local_times_and_a_since_that_refutations_leave_alone():
     async with invented("web") as (agent, others):
         for name in ("one", "web"):
@@ -160,7 +157,6 @@ async def test_explain_and_top_show_local_times_and_a_since_that_refutations_lea
         assert f"\n{new} ● web answers again" in frame
 
 
-@pytest.mark.slow
 async def test_since_outlasts_the_ring_and_begins_anew_after_a_failure():
     async with invented("web") as (agent, others):
         history = agent.agent.lan.history

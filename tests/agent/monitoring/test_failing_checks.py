@@ -23,6 +23,8 @@ from tests.support.agents import eventually, running
 from tests.support.handlers import handling
 from tests.support.metrics import JSON, scrape
 
+pytestmark = pytest.mark.slow
+
 EXPLAIN = "/v1/agent/members/two/explain"
 OUTPUT = "SECRET \x1b[2J\ninactive\n"
 
@@ -119,7 +121,6 @@ async def test_overview_and_metric_name_an_unhealthy_member_without_asking_it(mo
         assert questions == []
 
 
-@pytest.mark.slow
 async def test_the_headline_names_all_unhealthy_members_before_the_agents_own_check():
     async with pair() as (one, two):
         await fail(two)
@@ -135,7 +136,6 @@ async def test_the_headline_names_all_unhealthy_members_before_the_agents_own_ch
     assert seen["Reason"].endswith("Also: 1 check is critical: shop on two.")
 
 
-@pytest.mark.slow
 async def test_explain_prints_the_reason_and_the_last_run_as_text(capsys):
     async with pair(report_checks=600) as (one, two), handling(two, "user:deploy=true"):
         await one.put("/v1/event/fire/deploy?receipts=handled", b"v2")
@@ -149,7 +149,6 @@ async def test_explain_prints_the_reason_and_the_last_run_as_text(capsys):
         assert (await read(one, EXPLAIN, OPERATOR))["LastRuns"] == []
 
 
-@pytest.mark.slow
 async def test_explain_advises_receipts_below_a_failed_run(capsys):
     async with pair() as (one, two), handling(two, "user:deploy=false"):
         await one.put("/v1/event/fire/deploy?receipts=handled", b"v2")
@@ -158,7 +157,6 @@ async def test_explain_advises_receipts_below_a_failed_run(capsys):
         assert (await read(one, EXPLAIN, OPERATOR))["Next"] == ""  # it may not read the event
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "argument"),
     [("a b; $(id)'", "'a b; $(id)'\"'\"''"), ("-x", "-- -x"), ("a\nb", "NAME")],
@@ -184,7 +182,6 @@ async def test_the_overview_has_the_last_step_of_rollouts_that_the_token_may_rea
         assert (await read(one, "/v1/agent/overview", OWN_AGENT))["Rollouts"] == []
 
 
-@pytest.mark.slow
 @pytest.mark.promise(
     "With `report_checks`, any member can ask for 512 characters of a failing check's output."
 )
@@ -206,7 +203,6 @@ async def test_output_needs_agent_read_for_the_member_and_names_need_their_servi
         assert found["Next"] == "Run `gossip top` on two for its checks."
 
 
-@pytest.mark.slow
 async def test_a_hidden_check_is_not_counted_without_the_setting_and_listed_output_stays():
     async with pair(http_tokens=TOKENS) as (one, two):
         await fail(two)
@@ -222,7 +218,6 @@ async def test_a_client_that_names_no_wait_gets_a_quick_answer():
         assert (await one.get(EXPLAIN)).json["Checks"]["Problem"] == "no answer has come yet"
 
 
-@pytest.mark.slow
 async def test_maintenance_is_named_as_the_reason_for_silence():
     async with pair(report_checks=600) as (one, two):
         await fail(two)
@@ -283,7 +278,6 @@ async def test_a_warning_is_named_apart_from_failures_and_needs_the_same_rights(
         assert (found["Notes"], found["Next"], found["Checks"]["WarningsOmitted"]) == ([], "", 0)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("The same holds for the output of warnings and of past troubles.")
 async def test_past_troubles_are_cut_and_need_the_rights_of_failing_checks(capsys):
     check = FailingCheck("web", service="shop", output=OUTPUT + 999 * "o")
@@ -301,7 +295,6 @@ async def test_past_troubles_are_cut_and_need_the_rights_of_failing_checks(capsy
         assert (found["Checks"]["TroublesOmitted"], "shop" in str(found)) == (16, False)
 
 
-@pytest.mark.slow
 async def test_a_member_that_lists_no_troubles_is_not_said_to_have_none(capsys):
     async with pair() as (one, two):
         answer_with(two, troubles=None, warning_checks=None)
@@ -310,7 +303,6 @@ async def test_a_member_that_lists_no_troubles_is_not_said_to_have_none(capsys):
         assert "past troubles are unknown" in await printed(one, capsys)
 
 
-@pytest.mark.slow
 async def test_a_long_output_keeps_both_ends():
     async with pair(report_checks=600) as (one, two):
         await two.put(f"/v1/agent/check/fail/web?note=Traceback{900 * '.'}cause")
@@ -318,7 +310,6 @@ async def test_a_long_output_keeps_both_ends():
     assert check["Output"] == f"Traceback{183 * '.'} […] {310 * '.'}cause"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["ttl", "script", "http"])
 async def test_an_output_above_4_kib_keeps_both_ends_although_its_route_shows_one(kind):
     text = f"Traceback{5000 * '.'}cause"
@@ -348,7 +339,6 @@ async def test_an_output_above_4_kib_keeps_both_ends_although_its_route_shows_on
     assert ("Traceback" in shown, "cause" in shown) == (kind == "ttl", kind != "ttl")
 
 
-@pytest.mark.slow
 async def test_an_oversized_report_is_cut():
     check = FailingCheck(999 * "i", "\ud800" + 999 * "n", output=999 * "o")
     run = Run("deploy", "", 1, 1e300, ReceiptState.HANDLED, payload="é")
@@ -360,7 +350,6 @@ async def test_an_oversized_report_is_cut():
     assert (len(failing[0]["CheckID"]), len(failing[0]["Output"])) == (256, 512)
 
 
-@pytest.mark.slow
 async def test_top_marks_the_row_and_shows_the_checks_of_the_open_member():
     async def shown(agent, *keys):
         model, source = Model(), Source(Client(f"127.0.0.1:{agent.port}"), wan=False)

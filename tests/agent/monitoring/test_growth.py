@@ -36,7 +36,6 @@ def told(chat):
     return [f"{body['state']} {''.join(body['members'])}" for body in chat.bodies]
 
 
-@pytest.mark.quick
 async def test_three_agents_send_one_message_for_members_that_come_one_by_one(scene):
     chat = await scene.hook()
     await scene.start("abc", chat)

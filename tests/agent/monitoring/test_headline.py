@@ -20,6 +20,8 @@ from tests.support.agents import running
 from tests.support.firing import fire
 from tests.support.handlers import handling
 
+pytestmark = pytest.mark.slow
+
 KEY, OTHER_KEY = {"encrypt": "A" * 32}, {"encrypt": "B" * 32}
 SAME_ID = {"node_id": str(UUID(int=1))}
 
@@ -62,7 +64,6 @@ async def test_a_pool_without_servers_says_that_other_checks_are_unknown():
         assert (limit in reason, "server" in reason) == (True, False)
 
 
-@pytest.mark.slow
 async def test_a_failed_deployment_is_a_problem_until_a_run_succeeds(tmp_path):
     handler = "latest:deploy=grep -q good"
     async with running(data_dir=str(tmp_path)) as one, handling(one, handler):
@@ -94,7 +95,6 @@ async def test_an_open_incident_is_a_problem_for_those_who_may_see_it():
         assert (await overview(one))["State"] == "alone"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("ours", "theirs", "advice"),
     [
@@ -129,7 +129,6 @@ async def test_a_refusal_is_forgotten_when_its_address_falls_silent():
         assert "Check the network" in (await overview(one))["Next"]
 
 
-@pytest.mark.slow
 async def test_both_sides_tell_of_a_refusal_by_one_side(monkeypatch):
     async with running(pool={"push_pull_interval": 0.1}) as one, running("seed") as seed:
         monkeypatch.setattr(seed.agent.lan, "_rule", lambda member: "Member is unwanted")
@@ -156,7 +155,6 @@ def test_only_a_live_member_refutes_an_accusation(state):
     assert "refuted" not in tell(Change(2, 0.0, "old", state, state)).text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("due_in", "is_refused", "state"),
     [(600, False, "expected"), (600, True, "isolated"), (-1, False, "isolated")],

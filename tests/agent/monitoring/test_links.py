@@ -12,7 +12,7 @@ from agent.http.routing import Router
 from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, NEW_KEY, encrypted, join, join_wan, know, server, stats
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 SLOW = {"probe_interval": 5, "probe_timeout": 1, "gossip_interval": 1}
 
@@ -64,7 +64,6 @@ async def test_an_unreachable_datacenter_is_not_said_to_get_gossip():
     assert seen["Next"].startswith("Check the network link to dc2")
 
 
-@pytest.mark.slow
 async def test_the_first_look_names_the_closed_port_below_local_problems():
     async with (
         site("one", "dc1") as one,
@@ -89,7 +88,6 @@ async def test_the_first_look_names_the_closed_port_below_local_problems():
         assert [problem["State"] for problem in problems] == ["critical", "datacenter"]
 
 
-@pytest.mark.slow
 async def test_probes_are_rare_delay_nothing_open_no_incident_and_see_the_repair():
     async with site("one", "dc1") as one, site("far", "dc2") as far:
         await join_wan(far, one)
@@ -108,7 +106,6 @@ async def test_probes_are_rare_delay_nothing_open_no_incident_and_see_the_repair
         assert "sent" not in stats(one)  # the connections of users' requests were not used
 
 
-@pytest.mark.slow
 async def test_a_genuine_server_is_not_probed():
     async with site("one", "dc1") as one, site("far", "dc2") as far:
         await join_wan(far, one)
@@ -118,7 +115,6 @@ async def test_a_genuine_server_is_not_probed():
         assert (times, one.monitor.links.failures) == ([], {})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_second_server", [False, True])
 async def test_a_refused_wan_join_is_explained_at_server_and_client(has_second_server):
     async with (
@@ -144,7 +140,6 @@ async def test_a_silent_wan_seed_may_be_retired():
             assert "retry_join_wan" in (await overview(one, query))["Next"]
 
 
-@pytest.mark.slow
 async def test_several_servers_that_reach_only_each_other_are_not_well():
     async with (
         site("one", "dc1", retry_join_wan=("127.0.0.1:1",)) as one,

@@ -21,6 +21,8 @@ from tests.support.notifying import OPEN, QUIET, RESOLVED, WATCHFUL, notifying
 from tests.support.pages import ROOT
 from tests.support.receivers import SECRET
 
+pytestmark = pytest.mark.slow
+
 virtual_time = pytest.mark.virtual_time
 
 
@@ -30,7 +32,6 @@ async def scene(monkeypatch):
         yield scene
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, caplog):
     chat, pager = await scene.hook(), await scene.hook()
@@ -57,7 +58,6 @@ async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, capl
     assert (await anext(heard)).name == "last"
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_agent_that_notices_late_learns_of_the_delivery(scene):
     chat = await scene.hook()
@@ -73,7 +73,6 @@ async def test_an_agent_that_notices_late_learns_of_the_delivery(scene):
     assert chat.told == [OPEN]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_others_take_over_from_senders_that_die_during_and_after_the_opening(scene):
     chat = await scene.hook()
@@ -93,7 +92,6 @@ async def test_others_take_over_from_senders_that_die_during_and_after_the_openi
     assert chat.told == [OPEN, RESOLVED]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("failure", [503, None])
 @virtual_time
 async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, failure):
@@ -109,7 +107,6 @@ async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, fai
     assert chat.told == [OPEN, RESOLVED]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(scene):
     chat = await scene.hook()
@@ -127,7 +124,6 @@ async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(sc
     assert chat.told == [OPEN, RESOLVED] * 4
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_restart(
     scene, tmp_path, caplog
@@ -158,7 +154,6 @@ async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_res
     assert SECRET not in f"{seen} {caplog.text} {(tmp_path / 'notifications.json').read_text()}"
 
 
-@pytest.mark.sampled
 @virtual_time
 @pytest.mark.parametrize("stops", [False, True])
 async def test_messages_are_stored_once_the_disk_has_room(scene, tmp_path, caplog, stops):
@@ -176,7 +171,6 @@ async def test_messages_are_stored_once_the_disk_has_room(scene, tmp_path, caplo
     assert caplog.text.count("the disk is full") == 1
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
     monkeypatch.setattr(outbox, "MAX_WAITING", 3)
@@ -201,7 +195,6 @@ async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
     assert one.monitor.metrics.notifications == counts
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("rejections", "told"), [(3, [OPEN]), (4, [])])
 @virtual_time
 async def test_a_rejected_message_is_tried_a_few_times(scene, rejections, told):
@@ -215,7 +208,6 @@ async def test_a_rejected_message_is_tried_a_few_times(scene, rejections, told):
     assert (len(chat.attempts), chat.told) == (4, told)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [40, 400])
 @virtual_time
 async def test_the_whole_pool_waits_as_long_as_the_receiver_asks(scene, seconds):
@@ -231,7 +223,6 @@ async def test_the_whole_pool_waits_as_long_as_the_receiver_asks(scene, seconds)
     assert seconds <= taken_at - refused_at < seconds + 20
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_malformed_queries_change_nothing(scene, caplog):
     chat = await scene.hook()
@@ -251,7 +242,6 @@ async def test_malformed_queries_change_nothing(scene, caplog):
     assert [one.levelname for one in caplog.records if one.levelname != "INFO"] == []
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_each_side_of_a_partition_sends_once(scene):
     chat = await scene.hook()
@@ -272,7 +262,6 @@ async def test_each_side_of_a_partition_sends_once(scene):
     assert sorted(body["id"] for body in resolved) == sorted({body["id"] for body in opened})
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     manager = await scene.hook()
@@ -287,7 +276,6 @@ async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     assert first["endsAt"] < last["endsAt"]
 
 
-@pytest.mark.slow
 @virtual_time
 @pytest.mark.parametrize("is_known", [True, False])
 async def test_a_resolved_alert_does_not_end_in_alertmanagers_future(scene, is_known):
@@ -360,7 +348,6 @@ def test_receivers_come_from_files_and_flags(tmp_path):
     assert len(parse(["-dev", "-notify=http://a", "-notify=http://b"]).notify) == 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "error"),
     [

@@ -59,7 +59,6 @@ async def revive(agent, seed):
     await agent.join([seed.gossip])
 
 
-@pytest.mark.quick
 async def test_a_kill_of_the_sender_and_a_restart_of_the_observer(start, tmp_path):
     async with hook() as chat:
         agents = {name: await start(name, f"-notify={chat.url}") for name in ("a", "b", "db")}
@@ -98,7 +97,6 @@ async def test_a_kill_of_the_sender_and_a_restart_of_the_observer(start, tmp_pat
         assert not any(SECRET.encode() in one for one in shown)
 
 
-@pytest.mark.slow
 @pytest.mark.system
 async def test_alertmanager_is_added_by_a_reload_and_merges_the_agents_alerts(start, tmp_path):
     async with alertmanagers(tmp_path / "manager") as (manager,), hook() as chat:

@@ -14,6 +14,8 @@ from gossip import Cluster, Config
 from tests import ROOT
 from tests.support.agents import eventually, running
 
+pytestmark = pytest.mark.slow
+
 OLD = "0.9.7:gossip-agent"
 WARNING = f"Releases before {OLDEST_PEER} are not supported beside this agent. Upgrade {{}}."
 READER = HttpToken("reader", "r" * 32, 'agent "" { policy = "read" } node "o" { policy = "read" }')
@@ -92,7 +94,6 @@ async def test_the_warning_ends_with_an_upgrade_or_a_leave(upgrades):
         await eventually(lambda: has_no_warning(one))
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_the_names_are_bounded():
     names = [f"old{number:02}" for number in range(MAX_NAMED + 2)]
@@ -112,7 +113,6 @@ async def test_an_unchanged_member_list_is_not_read_again(monkeypatch):
             assert one.agent.lan.old_members.names() == ()
 
 
-@pytest.mark.slow
 async def test_top_shows_the_warning(capsys):
     async with running() as one, member(one, "old", build=OLD):
         await asyncio.to_thread(main, ["top", f"-http-addr=127.0.0.1:{one.port}"])

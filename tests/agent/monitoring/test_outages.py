@@ -19,6 +19,8 @@ from tests.support.forwarding import KEY, encrypted, join, join_wan, server, sta
 from tests.support.invented import CALM, invented
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.slow
+
 STEADY = {"probe_interval": 0.5, "probe_timeout": 0.3, "suspicion_mult": 2}
 
 
@@ -53,7 +55,6 @@ async def register(agent, node, service, count=1, *, query="", output="no answer
     await put(agent, f"catalog/register{query}", entry | {"Checks": checks})
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_every_problem_is_named_at_server_and_client():
     async with (
@@ -105,7 +106,6 @@ async def test_servers_that_never_elect_and_a_server_that_is_gone_mean_no_leader
         assert (await overview(web))["State"] == "leaderless"
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_server_that_hangs_makes_health_unknown(monkeypatch):
     async def hang(_call):
@@ -120,7 +120,6 @@ async def test_a_server_that_hangs_makes_health_unknown(monkeypatch):
     assert (seen["State"], "no answer in time" in seen["Reason"]) == ("unknown", True)
 
 
-@pytest.mark.slow
 async def test_many_checks_are_bounded_and_readers_share_requests():
     async with server("one", "dc1", dev=True, pool=CALM) as one, running("web", pool=CALM) as web:
         await join(web, one)
@@ -135,7 +134,6 @@ async def test_many_checks_are_bounded_and_readers_share_requests():
     assert len(seen["Checks"][0]["Output"]) == MAX_OUTPUT
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_stream_at_a_client_pushes_a_critical_check():
     async with server("one", "dc1", dev=True, pool=CALM) as one, running("web", pool=CALM) as web:
@@ -164,7 +162,6 @@ async def test_the_default_reason_of_a_maintenance_is_not_quoted():
         assert (await overview(agent))["Reason"].endswith("one was put into maintenance mode.")
 
 
-@pytest.mark.slow
 async def test_each_token_gets_only_the_checks_that_it_may_read(tmp_path):
     certificates = Certificates(tmp_path)
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "pool": CALM}
@@ -193,7 +190,6 @@ async def test_each_token_gets_only_the_checks_that_it_may_read(tmp_path):
         assert (seen["Headline"], seen["More"]) == ("1 check is critical: secret on web", 0)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failure_in_maintenance_names_the_end_of_the_hold():
     async with running("one", pool=STEADY) as one, running("web", pool=STEADY) as web:
@@ -206,7 +202,6 @@ async def test_a_failure_in_maintenance_names_the_end_of_the_hold():
         assert end.timestamp() - time.time() == pytest.approx(7200, abs=120)
 
 
-@pytest.mark.slow
 def test_a_dead_server_of_another_datacenter_is_a_current_problem_with_a_next_step():
     with new_machines() as machines:
         machines.start("e1", **SERVER, datacenter="east")

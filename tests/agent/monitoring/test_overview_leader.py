@@ -6,6 +6,8 @@ from tests.support.agents import WAN
 from tests.support.forwarding import SERVER
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 
 async def leader(agent, query=""):
     return (await agent.get(f"/v1/agent/overview{query}")).json["Leader"]
@@ -16,7 +18,6 @@ async def test_a_leader_names_itself_but_not_in_the_wan_pool():
         assert (await leader(agent), await leader(agent, "?wan=1")) == ("one", "")
 
 
-@pytest.mark.slow
 async def test_a_failed_leader_and_a_consul_server_are_not_named():
     async with invented(bootstrap=True, **SERVER) as (server, _):
         tags = dict(server.agent.cluster.local_member().tags)
@@ -29,7 +30,6 @@ async def test_a_failed_leader_and_a_consul_server_are_not_named():
         assert await leader(agent) == ""
 
 
-@pytest.mark.slow
 async def test_a_token_that_may_not_read_the_leader_does_not_learn_its_name():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     token = b'{"ID": "narrow", "Rules": "agent \\"\\" { policy = \\"read\\" }"}'

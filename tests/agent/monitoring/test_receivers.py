@@ -31,6 +31,8 @@ from agent.net.proxies import proxy_for
 from tests.support.receivers import SECRET, hook
 from tests.support.tls import Certificates
 
+pytestmark = pytest.mark.slow
+
 NAME = "<b>@everyone</b>"
 OPEN = Note("1f", f"Open in dc1: {NAME} failed. Next: Start it.", "failure", is_end=False)
 
@@ -81,7 +83,6 @@ async def test_a_request_has_its_headers_its_login_and_its_exact_url(tmp_path):
         assert line in head
 
 
-@pytest.mark.slow
 async def test_a_test_shows_the_refusal_without_the_secrets_that_it_repeats(caplog):
     async with hook() as chat:
         chat.status = lambda _: 400
@@ -107,7 +108,6 @@ async def test_a_sloppy_success_is_a_delivery(headers):
     assert chat.bodies == [{}]
 
 
-@pytest.mark.slow
 async def test_recipients_that_do_not_get_a_message_are_an_error():
     with pytest.raises(AgentConfigError, match="malformed recipient"):
         parse(["-dev", "-notify=mailto://127.0.0.1?from=a@example.com&to=ops@example.com&cc=oops"])
@@ -122,7 +122,6 @@ def test_the_text_of_an_error_does_not_make_it_partial():
     assert PostError("in other words", is_partial=True).is_partial
 
 
-@pytest.mark.slow
 async def test_a_refused_copy_is_a_partial_delivery():
     class Mailbox:
         async def handle_RCPT(self, _server, _session, envelope, address, _options):  # noqa: N802 - aiosmtpd's name
@@ -141,7 +140,6 @@ async def test_a_refused_copy_is_a_partial_delivery():
             assert caught.value.is_partial == is_partial
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("status", "target", "option", "error"),
     [
@@ -214,7 +212,6 @@ pathlib.Path(sys.argv[2]).write_text(data if isinstance(data, str) else json.dum
 """Runs the child, and saves what Apprise would post. The addresses of most services are fixed."""
 
 
-@pytest.mark.slow
 async def test_names_stay_text_and_an_end_resolves_the_page(monkeypatch, tmp_path):
     python, *_, child = services.COMMAND
     monkeypatch.setattr(services, "COMMAND", (python, "-c", STAND_IN, child, f"{tmp_path}/sent"))
@@ -247,7 +244,6 @@ def outage(word, count, step=STEP):
     return bodies.note(incident, Mock(datacenter="dc1"))
 
 
-@pytest.mark.slow
 async def test_what_apprise_posts_is_within_the_services_limit(monkeypatch, tmp_path):
     python, *_, child = services.COMMAND
     monkeypatch.setattr(services, "COMMAND", (python, "-c", STAND_IN, child, f"{tmp_path}/sent"))

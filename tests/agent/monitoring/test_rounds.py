@@ -12,6 +12,8 @@ from gossip.serf.queries.incoming import NOTIFY_QUERY
 from tests.support.long_stories import long_story
 from tests.support.notifying import OPEN, QUIET, RESOLVED, notifying
 
+pytestmark = pytest.mark.slow
+
 virtual_time = pytest.mark.virtual_time
 
 
@@ -61,7 +63,6 @@ async def test_a_date_suppresses_neither_an_alarm_nor_an_end(scene):
     assert chat.told == [OPEN, RESOLVED, RESOLVED]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_the_first_round_of_an_agent_that_does_not_count_is_not_repeated(scene):
     chat = await scene.hook()
@@ -76,7 +77,6 @@ async def test_the_first_round_of_an_agent_that_does_not_count_is_not_repeated(s
     assert chat.told == []
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_alarm_follows_an_end_that_nobody_has_counted(scene):
     chat = await scene.hook()
@@ -92,7 +92,6 @@ async def test_an_alarm_follows_an_end_that_nobody_has_counted(scene):
     assert chat.told == [OPEN, OPEN]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("witnesses", ["a", "abc"])
 @virtual_time
 async def test_thirty_past_rounds_do_not_delay_an_alarm_beside_a_rebuilt_agent(scene, witnesses):
@@ -113,7 +112,6 @@ async def test_thirty_past_rounds_do_not_delay_an_alarm_beside_a_rebuilt_agent(s
     assert chat.told == [OPEN, RESOLVED]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_end_that_has_waited_through_a_restart_closes_no_newer_alarm(scene, tmp_path):
     chat = await scene.hook()
@@ -135,7 +133,6 @@ async def test_an_end_that_has_waited_through_a_restart_closes_no_newer_alarm(sc
     assert chat.told == [OPEN, RESOLVED, OPEN]
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_a_misdated_alarm_is_not_ended_again(scene):
     chat = await scene.hook()
@@ -149,7 +146,6 @@ async def test_a_misdated_alarm_is_not_ended_again(scene):
     assert chat.told == []
 
 
-@pytest.mark.slow
 @virtual_time
 async def test_an_alarm_that_was_posted_without_knowing_the_past_gets_its_end(scene):
     chat = await scene.hook()
@@ -166,7 +162,6 @@ async def test_an_alarm_that_was_posted_without_knowing_the_past_gets_its_end(sc
     assert chat.told == [OPEN, RESOLVED]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("value", ["-inf", "inf", "nan", "-1.5", "-3e38", "-16777215"])
 @virtual_time
 async def test_an_absurd_position_loses_no_message(scene, value):
@@ -193,7 +188,6 @@ def power_cut(pool, *, stays_off):
     pool.start(*(name for name in names if name != stays_off))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("slow", ["m0 m2 m3", ""], ids=["all", "only the last to return"])
 def test_a_second_power_cut_is_told_and_ended_after_a_boot_with_a_slow_clock(pool, slow):
     power_cut(pool, stays_off="m0")
@@ -214,7 +208,6 @@ def test_a_second_power_cut_is_told_and_ended_after_a_boot_with_a_slow_clock(poo
     assert pool.told() == ["failed m1 returned"]
 
 
-@pytest.mark.slow
 def test_a_flapping_that_ended_while_an_agent_was_off_does_not_open_again(pool):
     crash(pool, runs_for=(6, 6, 2))
     pool.cut_power("m2")
@@ -227,7 +220,6 @@ def test_a_flapping_that_ended_while_an_agent_was_off_does_not_open_again(pool):
     assert pool.told() == ["failed m2 returned"]
 
 
-@pytest.mark.slow
 def test_one_crash_confirms_a_second_flapping_that_has_waited_through_a_restart(pool):
     crash(pool, runs_for=(6, 6, 250))
     assert "flapping m1 returned" in pool.told()
@@ -255,7 +247,6 @@ def waiting_kinds(pool, name):
     return [incident["kind"] for incident, _ in outbox["Waiting"]]
 
 
-@pytest.mark.slow
 def test_an_open_incident_does_not_begin_in_the_future_of_a_slow_clock(pool):
     pool.cut_power("m1")
     pool.wait(100)

@@ -1,3 +1,3 @@
-"""The transport matters here, so tests run on both event loops."""
+"""Tests with the marker `both_loops` also run on uvloop."""
 
 from tests.support.loops import pytest_asyncio_loop_factories  # noqa: F401

@@ -31,6 +31,8 @@ from gossip.handlers.outcomes import HANDLED
 from tests.agent.check_runners.test_http_check import serving
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 NAME = "server.dc1.test"
 DOTTED = f"{NAME}."
 ANSWER = b'HTTP/1.1 200 OK\r\nContent-Length: 14\r\nConnection: close\r\n\r\n{"header": {}}'
@@ -204,7 +206,6 @@ async def test_a_notification_through_a_proxy(site, looked_up, monkeypatch):
     assert not looked_up  # as it would be for a direct connection
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "url",
     [

@@ -11,6 +11,8 @@ from agent.net.http_client import AnswerError, Request, send
 from agent.net.names import Names
 from tests.support.resets import ResettingServer
 
+pytestmark = pytest.mark.both_loops
+
 
 async def test_a_reset_before_the_request_is_a_missing_answer():
     with ResettingServer() as server, pytest.raises(AnswerError, match="EOF"):

@@ -11,7 +11,7 @@ from tests.agent.monitoring.test_outages import STEADY, says
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join_wan, server
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 MAINT = "/v1/agent/maintenance?enable="
 QUIET = STEADY | {"gossip_interval": 0.2}
 
@@ -29,7 +29,6 @@ async def holds(observer, end):
     await eventually(lambda: held_until("web") == pytest.approx(end, abs=2), within=10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("prune", [False, True])
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_an_absence_outlasts_its_observer_until_force_leave(tmp_path, leaves, prune):
@@ -58,7 +57,6 @@ async def test_an_absence_outlasts_its_observer_until_force_leave(tmp_path, leav
             assert observer.agent.lan.absences.is_removed("web")
 
 
-@pytest.mark.slow
 async def test_a_promise_ends_with_the_return(tmp_path):
     async with member("one", tmp_path) as one:
         async with member("web", tmp_path) as web:
@@ -82,7 +80,6 @@ async def test_a_server_is_expected_in_the_wan_pool():
         await expected_at(one.agent.wan, "far.dc2")
 
 
-@pytest.mark.slow
 async def test_a_hold_survives_restarts_of_both_sides_until_it_is_disabled(tmp_path):
     async with member("one", tmp_path) as one:
         async with member("web", tmp_path) as web:
@@ -113,7 +110,6 @@ async def test_a_hold_counts_down_and_ends(tmp_path):
         await holds(web, -inf)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("skew", [-900, 900])
 async def test_a_wrong_clock_does_not_move_the_end_of_a_hold(tmp_path, skew):
     async with member("one", tmp_path) as one, member("web", tmp_path) as web:

@@ -22,7 +22,6 @@ def checks(machines):
     return {check["CheckID"]: check["Status"] for check in found}
 
 
-@pytest.mark.quick
 def test_a_client_that_sets_its_role_keeps_its_server(machines):
     machines.start("web-1", join="server")
     machines.until(lambda: checks(machines))

@@ -11,6 +11,8 @@ from gossip.serf.coordinates import ORIGIN
 from gossip.wire.values import decode_coordinate, encode_coordinate
 from tests.agent.released.machines import SERVER, new_machines
 
+pytestmark = pytest.mark.slow
+
 LIST = "/v1/catalog/datacenters"
 COORDINATES = "/v1/coordinate/datacenters"
 REFUSED = [(500, b"No known Consul servers")] * 2
@@ -57,7 +59,6 @@ def test_a_client_whose_server_has_failed_refuses_and_keeps_its_cached_list(mach
     assert "leaderless" in [one["State"] for one in problems]
 
 
-@pytest.mark.slow
 def test_a_client_refuses_only_until_its_server_is_reaped(machines):
     machines.fleet.reap_timeout = 60.0
     federate(machines)
@@ -70,7 +71,6 @@ def test_a_client_refuses_only_until_its_server_is_reaped(machines):
     machines.until(lambda: answers_alone(machines, "c1"), within=120)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_a_newcomer_refuses_while_the_server_is_away_and_until_it_is_removed(machines, end):
     federate(machines, leave_on_terminate=True)
@@ -84,7 +84,6 @@ def test_a_newcomer_refuses_while_the_server_is_away_and_until_it_is_removed(mac
     machines.until(lambda: answers_alone(machines, "c1") and answers_alone(machines, "c2"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_a_restarted_client_refuses_until_its_server_is_back(machines, end):
     federate(machines)
@@ -105,7 +104,6 @@ def test_a_restarted_client_refuses_until_its_server_is_back(machines, end):
     machines.until(lambda: machines.get("c1", LIST) == ["east", "west"])
 
 
-@pytest.mark.slow
 def test_a_new_client_refuses_until_a_seed_answers(machines):
     machines.start("c1", **EAST)
     machines.kill("c1")
@@ -121,7 +119,6 @@ def test_a_new_client_refuses_until_a_seed_answers(machines):
     machines.until(lambda: answers_alone(machines, "c2"))
 
 
-@pytest.mark.slow
 def test_a_pool_without_a_server_lists_its_own_datacenter(machines):
     machines.start("c1", join="c1", **EAST)
     machines.until(lambda: answers_alone(machines, "c1"), within=2)
@@ -140,7 +137,6 @@ def test_a_pool_without_a_server_lists_its_own_datacenter(machines):
 # The order
 
 
-@pytest.mark.slow
 def test_the_nearest_datacenter_comes_first_and_other_lists_stay_in_the_order_of_names(machines):
     place = {"home": 0.0, "client": 0.0, "austria": 0.150, "mali": 0.060, "zambia": 0.005}
     machines.fleet.loop.network.distance = lambda a, b: abs(place[a.name] - place[b.name])

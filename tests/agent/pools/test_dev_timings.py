@@ -5,10 +5,11 @@ import pytest
 from tests.support.agents import running
 from tests.support.forwarding import join, join_wan, server
 
+pytestmark = pytest.mark.slow
+
 WARNING = "-dev timings now judge other members"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("joins", [True, False])
 @pytest.mark.virtual_time
 async def test_a_dev_agent_warns_once_when_it_has_other_members(joins, caplog):

@@ -17,6 +17,8 @@ from tests.support.agents import WAN, eventually, running
 from tests.support.driver import alive
 from tests.support.pages import page
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def read(tmp_path):
@@ -28,7 +30,6 @@ def read(tmp_path):
     return read
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", ["start_join", "retry_join", "start_join_wan", "retry_join_wan"])
 @pytest.mark.parametrize("by_reload", [False, True])
 async def test_every_list_of_seeds_takes_a_command(key, by_reload, monkeypatch):
@@ -60,7 +61,6 @@ async def test_no_request_runs_a_command(tmp_path, monkeypatch):
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.promise("Logs and answers show the program of an `exec=` seed, not its arguments.")
 async def test_the_arguments_of_a_command_are_hidden(caplog, read, monkeypatch):
     monkeypatch.setattr("gossip.joining.sources.COMMAND_PAUSE", 0)

@@ -93,7 +93,6 @@ def test_a_client_that_rotated_its_key_on_0_9_2_inherits_the_current_one(machine
     assert keys(machines, "remote") == [NEW]
 
 
-@pytest.mark.quick
 def test_a_client_that_has_moved_still_knows_its_retired_key(machines):
     run_and_rotate(machines)
     machines.start("a", **SERVER, encrypt=OLD, datacenter="other")

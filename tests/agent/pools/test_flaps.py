@@ -12,6 +12,8 @@ from gossip.swim.journal import JOURNAL_SIZE
 from tests.support.agents import WAN
 from tests.support.invented import Invented, invented
 
+pytestmark = pytest.mark.slow
+
 
 def returning(times, before=State.FAILED):
     found = Flaps()
@@ -49,7 +51,6 @@ def test_the_episodes_are_bounded(monkeypatch, caplog):
     assert (found.flapping(22), "limit=1" in caplog.text) == ({}, True)
 
 
-@pytest.mark.slow
 async def test_overview_and_explain_name_it_after_the_journal_has_turned_over(capsys):
     async with invented("a") as (agent, others):
         others.flap("a", 4)

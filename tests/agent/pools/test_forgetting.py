@@ -17,6 +17,8 @@ from tests.support.agents import agent_config, eventually
 from tests.support.forwarding import join_wan, server
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 FORGOTTEN = 120
 """Seconds from a crash by which its member is forgotten, and that is notified."""
 OLD_KEY, NEW_KEY = (base64.b64encode(bytes([byte]) * 32).decode() for byte in (1, 2))
@@ -80,7 +82,6 @@ def test_only_a_timeout_below_eight_hours_warns(key):
     assert agent_config(**{key: 8 * 3600}).warnings() == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("power", [False, True])
 def test_a_crash_is_reported_and_forgetting_is_no_recovery(play, power):
     async def story(fleet):
@@ -104,7 +105,6 @@ def test_a_crash_is_reported_and_forgetting_is_no_recovery(play, power):
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_a_forgotten_leader_is_no_recovery(play):
     async def story(fleet):
         await fleet.kill("a")
@@ -115,7 +115,6 @@ def test_a_forgotten_leader_is_no_recovery(play):
     play(story, server="a")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("down", [80, 115, 200])
 @pytest.mark.parametrize("saw_the_crash", [False, True])
 def test_a_restart_does_not_bring_a_forgotten_member_back(play, down, saw_the_crash):
@@ -138,7 +137,6 @@ def test_a_restart_does_not_bring_a_forgotten_member_back(play, down, saw_the_cr
     play(story, names="abcd", server="a")
 
 
-@pytest.mark.slow
 def test_an_agent_with_a_longer_timeout_keeps_the_member_to_itself(play):
     async def story(fleet):
         fleet.monitor("b").agent.cluster.set_reconnect_timeout(72 * 3600)
@@ -154,7 +152,6 @@ def test_an_agent_with_a_longer_timeout_keeps_the_member_to_itself(play):
     play(story)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_slow_to_settle", [False, True])
 def test_a_member_that_stays_off_after_a_power_cut_is_reported_once(
     play, monkeypatch, is_slow_to_settle
@@ -181,7 +178,6 @@ def test_a_member_that_stays_off_after_a_power_cut_is_reported_once(
     play(story, names="abcd")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 def test_a_member_that_is_expected_back_is_still_reported_missing(play, leaves):
     async def story(fleet):
@@ -210,7 +206,6 @@ async def test_a_partition_promises_no_return_that_the_timeout_prevents():
             assert "The parts reap each other after 10 min" in step
 
 
-@pytest.mark.slow
 def test_a_crash_during_maintenance_is_notified_when_the_hold_ends(play):
     async def story(fleet):
         await fleet.announce_maintenance("c", 300)
@@ -224,7 +219,6 @@ def test_a_crash_during_maintenance_is_notified_when_the_hold_ends(play):
     play(story)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_lost_datacenter_is_reported_and_forgotten():
     timings = {"probe_interval": 1, "probe_timeout": 0.5, "suspicion_mult": 2, "gossip_interval": 1}
@@ -261,7 +255,6 @@ async def repair(fleet):
     await asyncio.sleep(FORGOTTEN)
 
 
-@pytest.mark.slow
 def test_a_forgotten_member_counts_in_no_expect_and_gets_only_retained_events_by_tag(play):
     async def story(fleet):
         await cut_off(fleet, "c")
@@ -280,7 +273,6 @@ def test_a_forgotten_member_counts_in_no_expect_and_gets_only_retained_events_by
     play(story, tags={"app": "web"})
 
 
-@pytest.mark.slow
 def test_a_rotation_locks_a_forgotten_member_out(play):
     async def story(fleet):
         await cut_off(fleet, "c")
@@ -293,7 +285,6 @@ def test_a_rotation_locks_a_forgotten_member_out(play):
     play(story, server="a", encrypt=OLD_KEY)
 
 
-@pytest.mark.slow
 def test_without_seeds_two_sides_that_forgot_each_other_stay_apart(play):
     async def story(fleet):
         for name in "bc":

@@ -95,7 +95,7 @@ def words_of_refusal(machines, at):
 
 
 @pytest.mark.parametrize("old_port", [17950, 17952], ids=["port taken over", "port closed"])
-@pytest.mark.parametrize("host", [pytest.param("web", marks=pytest.mark.quick), "keeper"])
+@pytest.mark.parametrize("host", ["web", "keeper"])
 def test_receipts_are_complete_all_the_time(machines, host, old_port):
     cut_the_power(machines, host, old_port)
     start_agent(machines, "runner")

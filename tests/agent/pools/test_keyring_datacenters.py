@@ -29,6 +29,8 @@ from tests.support.forwarding import (
     two_datacenters,
 )
 
+pytestmark = pytest.mark.slow
+
 PATH = "/v1/operator/keyring"
 OLD, NEW = encode_key(KEY), encode_key(NEW_KEY)
 
@@ -72,7 +74,6 @@ def envelopes(monkeypatch: pytest.MonkeyPatch, no_sync: None) -> list[bytes]:
     return seen
 
 
-@pytest.mark.slow
 async def test_the_wan_comes_first_then_our_datacenter_then_the_others() -> None:
     async with two_datacenters(KEY) as (_, one, two, _):
         for asked, here, there in ((one, "dc1", "dc2"), (two, "dc2", "dc1")):
@@ -82,7 +83,6 @@ async def test_the_wan_comes_first_then_our_datacenter_then_the_others() -> None
             assert local == [element(here)]
 
 
-@pytest.mark.slow
 async def test_a_change_reaches_every_member_of_every_datacenter(envelopes: list[bytes]) -> None:
     async with two_datacenters(KEY) as (web1, one, two, web2):
         for method, key, rings in (
@@ -118,7 +118,6 @@ async def test_keys_are_sent_encrypted_even_during_an_encryption_rollout(
     assert all(map(is_sealed, envelopes))
 
 
-@pytest.mark.slow
 async def test_without_a_key_between_them_nothing_is_sent(envelopes: list[bytes]) -> None:
     async with two_datacenters(None) as (_, one, two, _):
         for answer in (await change(one, "POST", NEW), await one.get(PATH)):
@@ -129,7 +128,6 @@ async def test_without_a_key_between_them_nothing_is_sent(envelopes: list[bytes]
     assert envelopes == []
 
 
-@pytest.mark.slow
 async def test_a_plaintext_request_gets_no_keys_even_if_plaintext_is_accepted() -> None:
     async with two_datacenters(None) as (_, one, _, _):
         for method, body in (("GET", b""), ("POST", json.dumps({"Key": NEW}).encode())):
@@ -141,7 +139,6 @@ async def test_a_plaintext_request_gets_no_keys_even_if_plaintext_is_accepted() 
             assert received.body.startswith(b"Permission denied: this request must be sealed")
 
 
-@pytest.mark.slow
 async def test_an_unreachable_datacenter_is_reported_and_the_others_succeed() -> None:
     async with two_datacenters(KEY) as (web1, one, two, web2):
         await two.listener.close()
@@ -155,7 +152,6 @@ async def test_an_unreachable_datacenter_is_reported_and_the_others_succeed() ->
         assert (await one.get(f"{PATH}?local-only=1")).status == 200
 
 
-@pytest.mark.slow
 async def test_refusals_in_another_datacenter_name_its_members() -> None:
     async with two_datacenters(KEY) as (_, one, _, _):
         answer = await change(one, "PUT", NEW)
@@ -171,7 +167,6 @@ async def test_refusals_in_another_datacenter_name_its_members() -> None:
         assert f"\t* {node}: Requested key is not in the keyring" in lines
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 async def test_genuine_servers_are_not_asked_and_the_error_says_whom_to_ask() -> None:
     async with two_datacenters(KEY) as (_, one, two, _):
@@ -185,7 +180,6 @@ async def test_genuine_servers_are_not_asked_and_the_error_says_whom_to_ask() ->
         assert stats(two).get("served", 0) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     async with two_datacenters(KEY) as (_, one, two, web2):
@@ -201,7 +195,6 @@ async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     assert other == element("dc2", 1) | {"FailedNodes": ["web-2"]}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "body",
     [b"", b"[", b"{}", b"[]", b"[1, 2]", b"[[]]", b"null", b'[{"NumNodes": 1}]', b"[" * 100_000],

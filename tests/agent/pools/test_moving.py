@@ -8,8 +8,9 @@ from tests.support.agents import HASTY, eventually, running
 from tests.support.driver import address
 from tests.support.forwarding import server
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.virtual_time
 async def test_a_copy_is_refused_and_explained_and_takes_over_when_the_holder_is_gone(
     tmp_path, capsys

@@ -17,6 +17,8 @@ from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import server
 lazy from gossip.events import Member
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -60,7 +62,6 @@ def names(agent: TestAgent, *, wan: bool = False) -> set[str]:
     return {member.name for member in pool.cluster.members() if member.status is MemberStatus.ALIVE}
 
 
-@pytest.mark.sampled
 @pytest.mark.promise(
     "An agent whose name another member has, in whatever letter case, does not join."
 )
@@ -93,7 +94,6 @@ async def test_a_name_in_another_spelling_is_refused_on_both_sides(
         assert rows(lead) == [("web1", web1.agent.node_id, 5432)]
 
 
-@pytest.mark.slow
 async def test_two_pools_with_one_name_do_not_merge(caplog: pytest.LogCaptureFixture) -> None:
     async with (
         running("a") as a,
@@ -116,7 +116,6 @@ async def test_two_pools_with_one_name_do_not_merge(caplog: pytest.LogCaptureFix
         assert (names(a), names(b)) == ({"a", "web1"}, {"b", "WEB1"})
 
 
-@pytest.mark.slow
 async def test_servers_with_one_name_do_not_share_a_wan_pool() -> None:
     async with server("db", "dc1") as one, server("DB", "dc1") as two, server("db", "dc2") as far:
         assert (await far.put(f"/v1/agent/join/{one.wan_gossip}?wan=1")).status == 200
@@ -127,7 +126,6 @@ async def test_servers_with_one_name_do_not_share_a_wan_pool() -> None:
         assert names(one, wan=True) == {"db.dc1", "db.dc2"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["web1", "WEB1"])
 async def test_a_client_cannot_register_another_node_under_the_name_of_an_agent(name: str) -> None:
     async with (
@@ -144,7 +142,6 @@ async def test_a_client_cannot_register_another_node_under_the_name_of_an_agent(
         assert rows(lead) == [("web1", web1.agent.node_id, 5432)]
 
 
-@pytest.mark.slow
 async def test_a_name_is_free_after_its_holder_left() -> None:
     async with (
         server("lead", "dc1", bootstrap=True) as lead,
@@ -159,7 +156,6 @@ async def test_a_name_is_free_after_its_holder_left() -> None:
         await has_db(newcomer, lead)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "is_reinstalled", "has_failed"),
     [
@@ -194,7 +190,6 @@ async def test_a_returning_agent_gets_its_name_without_its_old_entries(
                 await eventually(lambda: status(lead, name) == "passing")
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_two_members_of_one_name_in_one_pool_do_not_take_turns_in_the_catalog(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

@@ -149,7 +149,6 @@ def test_s13_the_index_does_not_outgrow_the_pool() -> None:
         assert index.add("another", f"id-{number}") is not None
 
 
-@pytest.mark.slow
 def test_admitting_costs_the_same_in_a_large_pool() -> None:
     looked_up: list[str] = []
     pool: dict[str, Member] = {}
@@ -270,7 +269,6 @@ def alive(pool: Pool) -> set[str]:
     return {member.name for member in members if member.status is MemberStatus.ALIVE}
 
 
-@pytest.mark.slow
 def test_the_name_of_a_failed_member_is_free_after_the_reclaim_time(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -11,12 +11,13 @@ import pytest
 from agent.config.schema import Ports
 from tests.support.agents import HASTY, TestAgent, eventually, running
 
+pytestmark = pytest.mark.slow
+
 
 async def isolated(agent: TestAgent) -> str:
     return str((await agent.get("/v1/agent/self")).json["Stats"]["agent"]["isolated"])
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
     caplog: pytest.LogCaptureFixture,
@@ -58,7 +59,6 @@ async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_
         assert not b.agent.seeds.isolated
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r17_a_restarted_agent_that_finds_nobody_of_its_last_run_is_isolated(
     tmp_path: Path,
@@ -77,7 +77,6 @@ async def test_r17_a_restarted_agent_that_finds_nobody_of_its_last_run_is_isolat
             await eventually(lambda: not b.agent.seeds.isolated)
 
 
-@pytest.mark.slow
 async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path: Path) -> None:
     (tmp_path / "serf").mkdir()
     settings: dict[str, Any] = {"data_dir": str(tmp_path), "retry_interval": 0.05}
@@ -89,7 +88,6 @@ async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path
         assert known.agent.cluster.node.members.get("seed") is not None
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r16_clients_with_another_live_seed_promptly_find_a_server_that_returns() -> None:
     async with AsyncExitStack() as stack:
@@ -125,7 +123,6 @@ async def test_r17_a_late_seed_is_joined_between_the_attempts_of_the_default_int
             assert not a.agent.seeds.isolated
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("is_joined", [False, True])
 async def test_only_an_agent_that_is_alone_warns_of_seeds_that_are_gone(
@@ -173,7 +170,6 @@ def snapshot_of(data_dir: Path) -> bytes:
     return snapshot_file(data_dir).read_bytes()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_history", [False, True])
 async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_history(
     has_history: bool,
@@ -193,7 +189,6 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
         assert bool(late.agent.events.recent("earlier")) == has_history
 
 
-@pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("setting", ["retry_join", "start_join", None])
 async def test_a_newcomer_skips_the_old_events_of_a_member_that_dials_it_first(
@@ -213,7 +208,6 @@ async def test_a_newcomer_skips_the_old_events_of_a_member_that_dials_it_first(
             assert not new.agent.events.recent("old")
 
 
-@pytest.mark.slow
 async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events() -> None:
     async with running("pool") as pool, running("other") as other:
         await pool.agent.user_events.sender.fire("old")

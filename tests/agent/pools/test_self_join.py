@@ -9,6 +9,8 @@ from agent.config.schema import Ports
 from agent.pools.self_join import LOG_DELAY
 from tests.support.agents import running
 
+pytestmark = pytest.mark.slow
+
 ITSELF = "is this agent itself; an address without a port gets this agent's gossip port."
 
 
@@ -16,7 +18,6 @@ async def reason(agent):
     return (await agent.get("/v1/agent/overview")).json["Reason"]
 
 
-@pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("key", ["start_join", "retry_join"])
 @pytest.mark.parametrize("is_shared", [False, True])

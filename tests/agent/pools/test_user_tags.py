@@ -84,7 +84,6 @@ async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
         await eventually(lambda: two.agent.cluster.member("one").tags == expected)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "error"),
     [
@@ -144,7 +143,6 @@ async def test_a_server_has_the_tags_in_both_pools(file):
             assert pool.cluster.local_member().tags.items() >= {"old": "1", "app": "web"}.items()
 
 
-@pytest.mark.slow
 async def test_a_new_leader_does_not_wipe_a_change():
     async with running(**LEADER, **RPC) as one, running("two", **LEADER, **RPC) as two:
         for server in (one, two):
@@ -237,23 +235,6 @@ async def test_on_a_full_disk_the_route_refuses_and_serf_succeeds(file, full_dis
         full_disk.undo()
         await change(one, app="web")
         assert stored(file) == {"app": "web", "rack": "7"}
-
-
-@pytest.mark.parametrize("part", ["file", "folder"])
-async def test_a_file_or_folder_without_write_permission_is_refused(file, part):
-    file.write_text("{}")
-    locked = file if part == "file" else file.parent
-    locked.chmod(0o500)
-    try:
-        async with running(tags_file=str(file)) as one:
-            answer = await change(one, app="web")
-        if os.access(locked, os.W_OK):  # root
-            assert stored(file) == {"app": "web"}
-        else:
-            assert (answer.status, stored(file)) == (500, {})
-            assert "cannot be written: Permission denied" in answer.text
-    finally:
-        locked.chmod(0o700)
 
 
 def test_a_folder_that_cannot_be_synced_does_not_refuse_a_finished_write(file, monkeypatch):

@@ -17,6 +17,8 @@ from gossip.wire.address import join_host_port
 from tests.support import internals
 from tests.support.agents import HASTY, WAN, TestAgent, eventually, running
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def plain() -> AsyncIterator[Cluster]:
@@ -78,7 +80,6 @@ async def test_a_server_is_in_the_wan_pool_under_its_full_name() -> None:
         }  # fmt: skip
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "name"),
     [
@@ -102,7 +103,6 @@ async def test_a_segment_of_the_wan_is_400() -> None:
         assert (answer.status, answer.text) == (400, "Cannot provide a segment with wan=true")
 
 
-@pytest.mark.slow
 async def test_s16_a_wan_change_wakes_only_wan_queries() -> None:
     async with server("a") as a, server("b", "dc2") as b:
         lan = (await a.get("/v1/agent/members")).index
@@ -150,7 +150,6 @@ async def test_a_server_can_disable_its_wan_pool(path: str) -> None:
 # Datacenters
 
 
-@pytest.mark.slow
 async def test_datacenters_are_ours_first_and_without_coordinates_the_others_by_name() -> None:
     async with server("a", "m", disable_coordinates=True) as a, AsyncExitStack() as stack:
         assert (await a.get("/v1/catalog/datacenters")).json == ["m"]
@@ -180,13 +179,11 @@ async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_
 # Join
 
 
-@pytest.mark.slow
 async def test_a_wan_join_leaves_the_lan_pools_apart() -> None:
     async with two_datacenters() as (a, b):
         assert (await statuses(a), await statuses(b)) == ({"a": 1}, {"b": 1})
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["start_join_wan", "retry_join_wan"])
 async def test_configured_addresses_are_joined(kind: str) -> None:
     async with server("a") as a, server("b", "dc2", **{kind: (a.wan_gossip,)}) as b:
@@ -206,7 +203,6 @@ async def test_retry_join_wan_gives_up_after_retry_max_wan() -> None:
         assert await asyncio.wait_for(asyncio.shield(a.agent.finished), 10) == 1
 
 
-@pytest.mark.slow
 async def test_the_wan_pool_uses_the_gossip_key_too() -> None:
     key = "cg8StVXbQJ0gPvMd9o7yrg=="
     async with server("a", encrypt=key) as a, server("b", "dc2") as plain:
@@ -274,7 +270,6 @@ async def test_r24_s12_a_join_of_the_wrong_pool_is_refused_on_both_sides_and_mix
         assert after == before
 
 
-@pytest.mark.slow
 async def test_r24_a_lone_server_that_joins_its_own_wan_port_stays_in_two_pools() -> None:
     async with server("a") as a, server("b") as b:
         for agent, other in ((a, a), (a, b), (b, a)):
@@ -287,7 +282,6 @@ async def test_r24_a_lone_server_that_joins_its_own_wan_port_stays_in_two_pools(
             assert await statuses(agent, "?wan=1") == {f"{name}.dc1": 1}
 
 
-@pytest.mark.slow
 async def test_a_copied_node_id_is_refused_on_both_sides(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -328,7 +322,6 @@ async def test_a_plain_serf_node_never_enters_the_wan_pool(plain: Cluster) -> No
 # LAN servers are joined to the WAN pool
 
 
-@pytest.mark.slow
 async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() -> None:
     async with two_datacenters() as (a, b), server("a2") as a2, running("client") as client:
         for agent in (client, a2):
@@ -337,7 +330,6 @@ async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() ->
             await seen(agent, {"a.dc1": 1, "a2.dc1": 1, "b.dc2": 1})
 
 
-@pytest.mark.slow
 async def test_a_stranger_at_the_wan_address_of_a_server_is_not_brought_in(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -349,7 +341,6 @@ async def test_a_stranger_at_the_wan_address_of_a_server_is_not_brought_in(
         assert await statuses(stranger, "?wan=1") == {"stranger.dc1": 1}
 
 
-@pytest.mark.slow
 async def test_a_server_that_does_not_answer_is_tried_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -371,7 +362,6 @@ async def test_a_server_that_does_not_answer_is_tried_again(
         await seen(a, {"a.dc1": 1, "b.dc1": 1})
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("tags", "status"),
     [
@@ -428,7 +418,6 @@ async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
         assert "force-leave of an unknown node name=b.dc2" in caplog.text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("query", ["?wan", "?wan=", "?wan=1"])
 @pytest.mark.virtual_time
 async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_name(
@@ -458,7 +447,6 @@ async def failed_servers(*names: str) -> AsyncIterator[TestAgent]:
         yield a
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("requests", "wan_pool"),
@@ -481,7 +469,6 @@ async def test_force_leave_tells_a_node_name_that_ends_with_the_datacenter_from_
         assert await statuses(a, "?wan=1") == {"a.prod": 1} | wan_pool
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_force_leave_reaches_the_wan_entry_of_a_server_that_the_lan_pool_has_dropped() -> (
     None
@@ -492,7 +479,6 @@ async def test_force_leave_reaches_the_wan_entry_of_a_server_that_the_lan_pool_h
         assert await statuses(a, "?wan=1") == {"a.prod": 1, "b.prod.prod": 3}
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_repeated_force_leave_of_a_wan_name_still_reaches_its_entry() -> None:
     async with failed_servers("b") as a:
@@ -502,7 +488,6 @@ async def test_a_repeated_force_leave_of_a_wan_name_still_reaches_its_entry() ->
         assert await statuses(a, "?wan=1") == {"a.prod": 1}
 
 
-@pytest.mark.slow
 async def test_r19_force_leave_of_a_running_server_of_another_datacenter_is_refuted() -> None:
     async with two_datacenters() as (a, b):
         assert (await a.put("/v1/agent/force-leave/b.dc2?wan")).status == 200
@@ -513,7 +498,6 @@ async def test_r19_force_leave_of_a_running_server_of_another_datacenter_is_refu
 # Leave
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_server_that_has_left_the_wan_pool_brings_no_other_in(
     caplog: pytest.LogCaptureFixture,
@@ -528,7 +512,6 @@ async def test_a_server_that_has_left_the_wan_pool_brings_no_other_in(
         assert caplog.messages == []
 
 
-@pytest.mark.slow
 async def test_a_server_leaves_the_wan_pool_first(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

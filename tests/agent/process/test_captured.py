@@ -6,8 +6,9 @@ from hypothesis import strategies as st
 
 from agent.process.captured import MAX_OUTPUT, Tail, cut
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @given(st.lists(st.integers(0, 9000), max_size=6))
 def test_the_tail_is_independent_of_chunk_boundaries(sizes: list[int]) -> None:
     data = bytes(index % 95 + 32 for index in range(sum(sizes)))

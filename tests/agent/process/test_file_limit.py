@@ -23,6 +23,8 @@ from agent.rpc.server import RpcLimits
 from gossip import Config
 from tests.support import internals
 
+pytestmark = pytest.mark.slow
+
 RAISE = """
 import resource, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, tuple(map(int, sys.argv[1:])))

@@ -9,7 +9,10 @@ from agent.http.listener import LARGE_BODY
 from agent.process.garbage import COLLECTOR, YOUNG_OBJECTS
 from tests.support.agents import raw_exchange, running
 
-pytestmark = pytest.mark.skipif(not gc.get_threshold()[2], reason="Python collects in small steps")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not gc.get_threshold()[2], reason="Python collects in small steps"),
+]
 
 
 @pytest.fixture
@@ -22,7 +25,6 @@ def usual():
     COLLECTOR.collect_as_usual()
 
 
-@pytest.mark.slow
 def test_collections_are_rare_and_the_middle_generation_stays_small(usual):
     generations = []
 
@@ -41,7 +43,6 @@ def test_collections_are_rare_and_the_middle_generation_stays_small(usual):
     assert generations == [0, 1, 0, 1]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_chunked", [False, True])
 async def test_a_large_body_ends_the_rarer_collections(usual, is_chunked):
     async def fire(size):

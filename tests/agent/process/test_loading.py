@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 CODE = """
 import gc, sys
 from agent.process.loading import load
@@ -24,7 +26,6 @@ def test_garbage_is_collected_again_after_loading_also_when_it_fails() -> None:
     assert done.stdout == "collecting\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ca_file", [None, "ours.pem"])
 def test_the_ca_file_is_hidden_from_aiohttp_only(monkeypatch, ca_file):
     monkeypatch.delenv("SSL_CERT_FILE", raising=False)

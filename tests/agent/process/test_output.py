@@ -19,6 +19,8 @@ import pytest
 from agent.logs.outlet import MAX_BYTES
 from tests.support.agent_process import ANY_PORTS, STUCK_RESOLVER
 
+pytestmark = pytest.mark.slow
+
 MAIN = "import sys, agent.cli\nsys.exit(agent.cli.main())\n"
 AFTER_THE_BANNER = """
 import agent.daemon.run, logging, warnings
@@ -110,7 +112,6 @@ def full_pipe() -> Iterator[tuple[int, int]]:
     os.close(write)
 
 
-@pytest.mark.slow
 def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
     tmp_path: Path, full_pipe: tuple[int, int]
 ) -> None:
@@ -141,7 +142,6 @@ def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
     assert len(numbers) + dropped >= requests
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("stalled", ["pipe", "pipe and resolver", "terminal"])
 def test_sigterm_ends_an_agent_whose_output_is_stalled(
     tmp_path: Path, full_pipe: tuple[int, int], stalled: str
@@ -161,7 +161,6 @@ def test_sigterm_ends_an_agent_whose_output_is_stalled(
             assert agent.process.wait(20) == 0
 
 
-@pytest.mark.slow
 def test_a_hung_log_file_stops_neither_stdout_nor_a_leave(tmp_path: Path) -> None:
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with running(tmp_path, f"-log-file={tmp_path}/a.log", before=HUNG_DISK, **pipes) as agent:
@@ -171,7 +170,6 @@ def test_a_hung_log_file_stops_neither_stdout_nor_a_leave(tmp_path: Path) -> Non
     assert f"destination=file lines_dropped={out.count(b'Z [')}\n" in err.decode()
 
 
-@pytest.mark.slow
 def test_a_failed_start_exits_although_the_pipe_is_full(
     tmp_path: Path, full_pipe: tuple[int, int]
 ) -> None:
@@ -180,7 +178,6 @@ def test_a_failed_start_exits_although_the_pipe_is_full(
         assert process.wait(30) == 1
 
 
-@pytest.mark.slow
 def test_a_burst_before_a_crash_reaches_a_healthy_reader_in_order(tmp_path: Path) -> None:
     before = AFTER_THE_BANNER.format("[log.info('n=%d', n) for n in range(15_000)], 1 / 0")
     argv = (*agent_args(tmp_path), f"-log-file={tmp_path}/a.log", "-log-rotate-bytes=100000")
@@ -192,7 +189,6 @@ def test_a_burst_before_a_crash_reaches_a_healthy_reader_in_order(tmp_path: Path
     assert out.endswith("ZeroDivisionError: division by zero\n")
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_an_agent_with_closed_streams_runs_and_keeps_their_numbers_unused(tmp_path: Path) -> None:
     with running(tmp_path, redirect="<&- >&- 2>&-") as agent:
@@ -203,7 +199,6 @@ def test_an_agent_with_closed_streams_runs_and_keeps_their_numbers_unused(tmp_pa
         assert agent.process.wait(20) == 0
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "redirect", "code", "error"),
     [

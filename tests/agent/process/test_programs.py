@@ -18,6 +18,8 @@ from agent.process.programs import Leftovers, run_program
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
 
+pytestmark = pytest.mark.slow
+
 LARGE = b"x" * 1_000_000
 
 

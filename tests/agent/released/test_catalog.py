@@ -4,8 +4,6 @@ import pytest
 
 from tests.agent.released.machines import GRACE, SERVER
 
-pytestmark = pytest.mark.slow
-
 
 def backends(machines):
     passing = machines.get("server", "/v1/health/service/shop?passing")

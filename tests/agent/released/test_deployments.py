@@ -2,11 +2,7 @@
 
 from unittest.mock import patch
 
-import pytest
-
 from tests.agent.released.machines import GRACE, WEB
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_runner_with_a_cached_data_directory_deploys_to_replaced_pods(machines):

@@ -2,12 +2,8 @@
 
 import json
 
-import pytest
-
 from simulations.local.agent import our_agent
 from tests.support.agents import eventually, running
-
-pytestmark = pytest.mark.slow
 
 HANDLER = 'cd "$0"; cat >new; [ -e first ] || cp new first; mv new backends'
 

@@ -18,7 +18,7 @@ from tests.support.released_data import (
     versions_with,
 )
 
-pytestmark = pytest.mark.parametrize("version", versions_with("init.tar.gz"))
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("version", versions_with("init.tar.gz"))]
 
 
 @pytest.fixture
@@ -33,7 +33,6 @@ def contents(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-@pytest.mark.slow
 def test_the_settings_open_and_a_repeat_changes_nothing(version, saved, capsys):
     pool = saved / "pool"
     before = contents(pool)

@@ -16,8 +16,9 @@ from tests.agent.restarts.history import (
     judge,
 )
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_handlers_and_receipts_agree_with_the_events_under_each_kind_of_fault(tmp_path):
     _, wrong = await disturb_handlers(len(FAULTS), tmp_path, seed=1)
 

@@ -9,11 +9,12 @@ from gossip import Cluster, Config
 from tests.agent.restarts.cycles import Life, Report, Seen, check_life, run_cycles
 from tests.agent.restarts.feed import check_feed, kill_agent
 
+pytestmark = pytest.mark.slow
+
 CYCLES = int(os.environ.get("RESTART_CYCLES", "20"))
 """``python -m tests.agent.restarts -cycles 1000`` makes more of them."""
 
 
-@pytest.mark.slow
 async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_snapshot(
     tmp_path: Path,
 ) -> None:
@@ -25,7 +26,6 @@ async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_sna
     assert report.worst_rejoin <= 35
 
 
-@pytest.mark.slow
 async def test_a_killed_agent_loses_repeats_and_reorders_no_event(tmp_path: Path) -> None:
     report = await kill_agent(6, tmp_path, seed=1)
 

@@ -6,11 +6,12 @@ from tests.agent.restarts.readers.record import Closed, Got, Kind, Loss, Record,
 from tests.agent.restarts.readers.rounds import ROUNDS, disturb_readers
 from tests.agent.restarts.readers.rules import judge
 
+pytestmark = pytest.mark.slow
+
 NAMES = ["deploy", "tick"] * 10
 """The even events are deployments. The log keeps five, so events 0 to 14 expire."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "overruns"), [(1, False), (11, True)])
 async def test_e18_e19_e20_e21_readers_get_what_the_log_has(tmp_path, seed, overruns):
     record, wrong = await disturb_readers(len(ROUNDS), tmp_path, seed=seed)

@@ -19,15 +19,15 @@ from tests.agent.restarts.rollouts.rounds import disturb_rollouts
 from tests.agent.restarts.rollouts.rules import judge
 from tests.agent.restarts.rollouts.stories import story_of
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_rollouts_are_safe_under_signals(tmp_path):
     _, wrong = await disturb_rollouts(len(ON_PROCESSES), tmp_path, seed=1)
 
     assert wrong == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [kind for kind in Kind if kind not in ON_PROCESSES])
 def test_the_other_kinds_take_all_their_steps_in_virtual_time(kind):
     story = story_of(kind, 1)

@@ -13,6 +13,8 @@ from tests.support.invented import Invented
 from tests.support.wire import vectors
 lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
+pytestmark = pytest.mark.slow
+
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}
 
 
@@ -37,7 +39,6 @@ async def test_members_are_serfs_records(one: RpcAgent) -> None:
     assert member["Tags"] == one.agent.cluster.local_member().tags
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "found"),
     [
@@ -108,7 +109,6 @@ async def test_join_counts_the_nodes_reached(one: RpcAgent, start_agent: StartAg
     await eventually(lambda: len(two.agent.cluster.members()) == 2)
 
 
-@pytest.mark.slow
 async def test_a_failed_join_returns_a_count_and_a_line_per_address(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(
@@ -136,7 +136,6 @@ async def test_a_join_does_not_quote_an_invitation(one, caplog):
     assert "eyJ" not in error + caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("replay", [False, True])
 async def test_a_join_replays_older_events_only_when_asked(
     one: RpcAgent, start_agent: StartAgent, replay: bool

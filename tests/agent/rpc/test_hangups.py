@@ -14,6 +14,8 @@ from gossip.wire.rpc import RequestReader, encode_request
 from tests.support.agents import eventually
 from tests.support.hasty_clients import ENDINGS, HastyClient
 
+pytestmark = pytest.mark.both_loops
+
 HANDSHAKE = encode_request("handshake", 0, {"Version": 1})
 
 
@@ -50,7 +52,6 @@ async def test_a_hangup_does_not_interrupt_a_command(start_agent, monkeypatch, h
     assert ended.is_set()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["close", "half-close"])
 async def test_commands_that_come_with_the_end_are_recorded(start_agent, tmp_path, how):
     path = tmp_path / "tags.json"
@@ -81,7 +82,6 @@ def without_collections():
     gc.enable()
 
 
-@pytest.mark.sampled
 @pytest.mark.usefixtures("without_collections")
 @pytest.mark.parametrize("how", ENDINGS)
 async def test_a_closed_connection_is_freed_without_a_garbage_collection(one, how):

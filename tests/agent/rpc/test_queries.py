@@ -16,6 +16,8 @@ from tests.support.agents import eventually
 from tests.support.wire import vectors
 lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
+pytestmark = pytest.mark.slow
+
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}
 KEY, OTHER = (base64.b64encode(bytes([n]) * 16).decode() for n in (1, 2))
@@ -67,7 +69,6 @@ async def test_acks_and_answers_of_the_members_end_with_done(
     assert response == {"From": "two", "Payload": b"ok!", "Type": "response"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "asked"),
     [
@@ -130,7 +131,6 @@ async def test_an_answer_that_is_too_large_or_too_late_is_an_error(one: RpcAgent
             await client.request("respond", {"ID": 9, "Payload": b"late"})
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "error"),
     [
@@ -184,7 +184,6 @@ def test_pending_queries_have_a_bound_and_the_oldest_goes_first() -> None:
 # Keys
 
 
-@pytest.mark.slow
 async def test_keys_are_installed_used_listed_and_removed(start_agent: StartAgent) -> None:
     one, two = await start_agent("one", encrypt=KEY), await start_agent("two", encrypt=KEY)
     async with one.client() as client:
@@ -222,7 +221,6 @@ async def test_a_key_error_includes_each_members_message(start_agent: StartAgent
     assert list(body["Messages"]) == ["one"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("key", ["xx", "", "no key!", KEY[:-4]])
 async def test_an_invalid_key_is_rejected_without_being_echoed(
     start_agent: StartAgent, key: str
@@ -236,7 +234,6 @@ async def test_an_invalid_key_is_rejected_without_being_echoed(
         assert (await client.keys("list-keys"))["Keys"] == {KEY: 1}
 
 
-@pytest.mark.slow
 async def test_queries_of_clients_leave_slots_for_key_operations(start_agent: StartAgent) -> None:
     one = await start_agent(encrypt=KEY)
     errors = []
@@ -262,7 +259,6 @@ async def test_streams_leave_connections_for_commands(start_agent: StartAgent) -
     assert errors == [""] * 8 + ["8 connections have streams already; one can carry several"]
 
 
-@pytest.mark.slow
 async def test_the_patterns_of_a_request_share_a_budget(one: RpcAgent) -> None:
     tags = {f"t{number}": r"\pL{50}|" for number in range(3)}
     raw = await one.raw()

@@ -19,6 +19,8 @@ from tests.support.resets import reset
 from tests.support.wire import vectors
 lazy from tests.agent.rpc.conftest import RpcAgent, StartAgent
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 KEY = "a-key-of-some-length"
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}
@@ -91,7 +93,6 @@ async def test_commands_require_authentication_when_a_key_is_set(start_agent: St
     assert await raw.values(2) == [answer(3), answer(4)]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("given", ["", "wrong", KEY + "x", KEY[:-1], "k\u00e4y", None])
 async def test_a_wrong_key_is_refused_in_serfs_words(
     start_agent: StartAgent, given: str | None, caplog: pytest.LogCaptureFixture
@@ -143,7 +144,6 @@ async def test_the_key_appears_nowhere(
 # Malformed requests
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "data",
     [
@@ -167,7 +167,6 @@ async def test_a_malformed_request_closes_the_connection(one: RpcAgent, data: by
         assert len(await client.members()) == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 @pytest.mark.parametrize("head", ["with its body", "alone"])
 @pytest.mark.parametrize("method", ["POST", "PUT", "GET", "OPTIONS"])
@@ -191,7 +190,6 @@ async def test_a_browser_cannot_command_the_agent_by_the_body_of_a_request(
     assert one.agent.cluster.stats()["event_time"] == "2"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "body"),
     [
@@ -294,7 +292,6 @@ async def test_streams_of_one_client_have_a_bound(one: RpcAgent) -> None:
     assert one.streams == 0
 
 
-@pytest.mark.slow
 async def test_unread_responses_apply_backpressure(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(HANDSHAKE)

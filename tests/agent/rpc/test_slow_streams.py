@@ -12,7 +12,7 @@ from gossip import MemberJoined, QueryReceived
 from tests.support import internals
 from tests.support.agents import eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.both_loops, pytest.mark.slow]
 
 SMALL_LOG = {"event_log_size": 4 << 20}
 LARGE = bytes(256 << 10)

@@ -19,6 +19,8 @@ from tests.support.agents import eventually
 from tests.support.wire import vectors
 lazy from tests.agent.rpc.conftest import Raw, RpcAgent, StartAgent
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 HANDSHAKE = ("handshake", 0, {"Version": 1})
 RECORDED = {v["name"]: bytes.fromhex(v["hex"]) for v in vectors("ipc")}
 
@@ -86,7 +88,6 @@ async def test_a_user_event_is_serfs_record_byte_for_byte(one: RpcAgent) -> None
     assert await raw.exactly(len(expected)) in {answer + record, record + answer}
 
 
-@pytest.mark.slow
 async def test_members_come_and_go_as_events(one: RpcAgent, start_agent: StartAgent) -> None:
     seen: list[Any] = []
     async with one.client() as client:
@@ -292,7 +293,6 @@ def backlog(one: RpcAgent) -> int:
     )
 
 
-@pytest.mark.slow
 async def test_r42_a_slow_log_watcher_is_notified_of_lost_lines(one: RpcAgent) -> None:
     line = entry("x" * 400)
     raw = await stuck(one, "monitor", {"LogLevel": "INFO"}, lambda: one.agent.logs.publish(line))

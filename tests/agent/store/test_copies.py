@@ -23,6 +23,8 @@ from simulations.local.wait import eventually
 from tests.support import internals
 from tests.support.etcd import opened
 
+pytestmark = pytest.mark.slow
+
 SECRET = "token-91ab" * 8
 
 
@@ -250,7 +252,6 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.slow
 async def test_a_kill_during_a_copy_leaves_the_old_copy_and_no_temporary_files(
     tmp_path: Path,
 ) -> None:

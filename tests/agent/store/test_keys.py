@@ -11,6 +11,8 @@ from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, EndSessions, KeyOperation
 from tests.support.agents import eventually
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("a", "a/", "a/b", "a/é", "ab", "b", "b/😀", "b/\uffe0")
 
 
@@ -38,7 +40,6 @@ async def lock(store, session, **fields):
 
 
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 async def test_an_index_never_falls_and_rises_with_every_change(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("agent.store.keys.MAX_TOMBSTONES", 4)
@@ -85,7 +86,6 @@ async def test_a_lock_delay_survives_a_restart(tmp_path):
             await lock(store, "t")
 
 
-@pytest.mark.slow
 async def test_a_ttl_runs_out_after_a_restart(tmp_path):
     async with opened(tmp_path) as store:
         await lock(store, "s", ttl="1s", behavior="delete")

@@ -12,6 +12,8 @@ import pytest
 from agent.store.store import Store
 lazy from agent.model.entries import NodeEntry
 
+pytestmark = pytest.mark.slow
+
 KILLS = 8
 WRITERS = 5
 WRITER = """
@@ -78,7 +80,6 @@ def stored(path: Path) -> tuple[dict[str, NodeEntry], dict[str, int], int]:
     return asyncio.run(read())
 
 
-@pytest.mark.slow
 def test_nothing_acknowledged_is_lost_whenever_the_process_is_killed(tmp_path: Path) -> None:
     path = tmp_path / "catalog.db"
     dice = random.Random(7)

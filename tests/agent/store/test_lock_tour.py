@@ -19,6 +19,8 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.clients import SETTINGS, settings
 
+pytestmark = pytest.mark.slow
+
 LOCK_DELAY = 1
 WORKER = f"""
 import consul
@@ -94,7 +96,6 @@ async def takeover(server: LocalAgent, failed: LocalAgent, successor: Process, o
     return new
 
 
-@pytest.mark.slow
 async def test_a_killed_holder_is_replaced_and_its_late_write_is_refused(
     agents: list[LocalAgent],
 ) -> None:
@@ -111,7 +112,6 @@ async def test_a_killed_holder_is_replaced_and_its_late_write_is_refused(
     assert await put(two, f"kv/lock?cas={new['ModifyIndex']}", "current") is True
 
 
-@pytest.mark.slow
 async def test_a_paused_holder_learns_that_it_lost_the_lock(agents: list[LocalAgent]) -> None:
     server, one, two = agents
     async with worker(one) as first:

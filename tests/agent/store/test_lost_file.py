@@ -66,7 +66,7 @@ def server(data):
         (copy_delete_and_link, 500),
         (replace_the_file, 500),
         (rename_and_copy_back, 500),
-        pytest.param(delete, 500, marks=pytest.mark.quick),
+        (delete, 500),
     ],
 )
 async def test_a_write_is_kept_or_refused(tmp_path, change, status):
@@ -95,7 +95,6 @@ def keys_after_a_kill(path, folder):
     return [one.key for one in read_file(folder / path.name).entries]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("ending", ["kill", "stop", "stop during a backup"])
 def test_a_deleted_log_loses_no_confirmed_write(tmp_path, ending):
     path = tmp_path / "data/catalog.db"
@@ -130,7 +129,6 @@ def test_a_catalog_without_room_for_its_index_names_the_full_disk(tmp_path):
         raise error
 
 
-@pytest.mark.quick
 def test_a_catalog_that_a_stuck_store_has_left_open_is_collected_in_silence(tmp_path):
     """Any warning but SQLite's own fails the test."""
     descriptors = len(list(Path("/dev/fd").iterdir()))

@@ -25,6 +25,8 @@ from agent.store.store import Store
 from gossip.errors import ConfigError
 from tests.support.files import give_away
 
+pytestmark = pytest.mark.slow
+
 NODES = 12
 FLIPS = 150
 
@@ -137,7 +139,6 @@ async def test_a_refused_catalog_and_its_write_ahead_log_stay_unchanged(path: An
     assert (path.read_bytes(), wal.read_bytes()) == (before, log)
 
 
-@pytest.mark.slow
 def test_flipped_bytes_are_refused_or_lose_no_entry(path: Path) -> None:
     whole, dice = path.read_bytes(), random.Random(11)
     refused = 0
@@ -154,7 +155,6 @@ def test_flipped_bytes_are_refused_or_lose_no_entry(path: Path) -> None:
     assert refused > FLIPS / 10
 
 
-@pytest.mark.slow
 async def test_a_truncated_catalog_is_refused_at_every_length(path: Any) -> None:
     whole = path.read_bytes()
     for length in (*range(0, len(whole), 4096), 1, 99, 5000, len(whole) - 1):

@@ -9,13 +9,14 @@ import pytest
 
 from tests.support.agent_process import Process, started
 
+pytestmark = pytest.mark.slow
+
 
 def nodes(agent: Process) -> set[str]:
     agent.until("==> Log data will now stream in as it occurs:")
     return {node["Node"] for node in json.loads(agent.get("/v1/catalog/nodes")[1])}
 
 
-@pytest.mark.slow
 def test_a_server_with_a_damaged_catalog_serves_again_after_the_command_that_it_names(
     tmp_path: Path,
 ) -> None:

@@ -404,7 +404,6 @@ def orphan(path: Path) -> None:
     db.close()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "damage", [orphan, damage_header, damage_pages, cut, damage_row, drop_table]
 )

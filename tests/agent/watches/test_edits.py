@@ -18,6 +18,8 @@ from tests.support.agents import eventually, running
 from tests.support.firing import ID, state
 from tests.support.handlers import answers, handling
 
+pytestmark = pytest.mark.slow
+
 
 def words(file):
     return file.read_text().split() if file.exists() else []
@@ -106,7 +108,6 @@ async def test_waiting_events_run_after_an_edit_or_are_reported(
     assert len(cursor_files(data)) == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("edit", ["", "; true"])
 async def test_a_cursor_without_its_second_line_keeps_its_place(tmp_path, edit):
     file, data = tmp_path / "told", tmp_path / "data"
@@ -139,7 +140,6 @@ async def test_an_edited_event_handler_keeps_member_events_and_coalescable_ones(
     assert sorted(words(file)) == ["member-join", "new", "new", "user", "user"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("idempotent", "expected", "missed"), [(False, "", 1), (True, "a", 0)], ids=["once", "again"]
 )
@@ -204,7 +204,6 @@ def test_a_description_has_no_secrets():
 PATIENT = "import gossip.handlers.runner as r\nr.GRACE = 60\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_stop_lets_the_run_end_and_starts_no_other(tmp_path, leaves):
     file, gate = tmp_path / "told", tmp_path / "gate"
@@ -228,7 +227,6 @@ async def test_a_stop_lets_the_run_end_and_starts_no_other(tmp_path, leaves):
     assert losses(file) == [0, 0]
 
 
-@pytest.mark.slow
 async def test_a_second_signal_sends_sigterm_and_a_third_sigkill(tmp_path):
     file = tmp_path / "told"
     script = (
@@ -247,7 +245,6 @@ async def test_a_second_signal_sends_sigterm_and_a_third_sigkill(tmp_path):
         assert agent.end(signal.SIGTERM)[0] == 0
 
 
-@pytest.mark.slow
 async def test_a_handler_that_edits_its_own_watch_and_reloads_runs_once(tmp_path):
     file, settings, edited, port = (tmp_path / n for n in ("told", "s.json", "edited", "port"))
     reload = f'"{sys.executable}" -m agent reload -http-addr=127.0.0.1:$(cat {port})'

@@ -25,6 +25,8 @@ from tests.support.event_logs import miss, receive_plain
 from tests.support.handlers import handling
 lazy from tests.support.agents import TestAgent
 
+pytestmark = pytest.mark.slow
+
 
 def counts(log: str) -> list[int]:
     return [int(count) for count in re.findall(r"watch missed events count=(\d+)", log)]
@@ -48,7 +50,6 @@ async def fire(one: TestAgent, *names: str) -> None:
     await eventually(lambda: one.agent.events.count == count)
 
 
-@pytest.mark.slow
 async def test_busy_watches_and_handlers_lose_none_of_400_events(
     one: TestAgent, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -84,7 +85,6 @@ async def test_a_run_is_limited_in_bytes(
     assert ["".join(event["Name"] for event in run) for run in told(file)] == ["ab", "cd", "e"]
 
 
-@pytest.mark.slow
 async def test_a_steady_stream_is_gathered_into_fewer_runs(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -114,7 +114,6 @@ async def test_no_pause_follows_a_full_run(
     assert ["".join(event["Name"] for event in run) for run in told(file)] == ["ab", "cd", "e"]
 
 
-@pytest.mark.slow
 async def test_an_idle_watch_gets_its_event_from_a_burst_that_overflows_the_list(
     one: TestAgent, tmp_path: Path
 ) -> None:
@@ -125,7 +124,6 @@ async def test_an_idle_watch_gets_its_event_from_a_burst_that_overflows_the_list
         await eventually(lambda: [len(run) for run in told(file)] == [0, 1])
 
 
-@pytest.mark.slow
 async def test_a_missed_notice_reaches_the_next_run_of_every_handler_once(
     one: TestAgent, tmp_path: Path
 ) -> None:
@@ -172,7 +170,6 @@ async def test_events_that_expire_behind_a_busy_handler_are_counted(
     assert (losses(file), counts(caplog.text)) == ([0, 6], [6])
 
 
-@pytest.mark.slow
 async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None:
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     files = {token: tmp_path / f"told-{token}" for token in ("master", "reader", "", "unknown")}
@@ -190,7 +187,6 @@ async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None
     assert names == [[["a", "b"]], [["a"]], [[]], []]
 
 
-@pytest.mark.slow
 async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,7 +208,6 @@ async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
     assert [event.ltime for event in one.agent.events.recent()] == list(range(146, 402))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("queue", "expected"), [(8, [0, 4, 2, 3, 6]), (1, [0, 4, 3, 6])])
 async def test_a_busy_event_handler_gets_the_last_event_of_each_burst(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, queue: int, expected: list[int]
@@ -254,7 +249,6 @@ def lan_port():
         yield f"-serf-lan-port={ports.take()}"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handlers(
     one: TestAgent, tmp_path: Path, lan_port: str, leaves: bool
@@ -298,7 +292,6 @@ async def command(one: TestAgent, handler: str) -> AsyncIterator[asyncio.subproc
         await process.wait()
 
 
-@pytest.mark.slow
 async def test_the_watch_command_loses_nothing_while_busy_and_is_told_of_notices(
     one: TestAgent, tmp_path: Path
 ) -> None:

@@ -22,6 +22,8 @@ from tests.support.agents import agent_config, eventually, running
 from tests.support.handlers import handling
 from tests.support.processes import is_alive, pid_in
 
+pytestmark = pytest.mark.slow
+
 DEPLOY, AUDIT = "user:deploy=cat >>installed", "user:deploy=tee -a audit"
 DEAD_AGENT = 2**30
 
@@ -73,7 +75,6 @@ def has(name):
     return []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM], ids=["killed", "stopped"])
 async def test_the_newer_version_is_installed_last_however_the_next_agent_ends(tmp_path, ending):
     os.mkfifo("gate")

@@ -29,7 +29,6 @@ async def completes(one):
     await eventually(is_complete)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("selector", ["service=web&tag=blue", "service=web&member-tag=dc=^dc"])
 async def test_a_member_runs_it_when_it_gets_the_service(one, tmp_path, selector):
     async with handling(one, f"latest:deploy=cat >>{tmp_path}/ran"):
@@ -52,7 +51,6 @@ async def test_a_member_is_behind_until_its_handler_can_start(one, tmp_path, mon
         assert watches.runs()["handled"] == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("idempotent", "runs"), [(False, 1), (True, 1 + MAX_REPEATS)])
 async def test_an_interrupted_run_is_repeated_only_for_an_idempotent_watch(
     tmp_path, idempotent, runs

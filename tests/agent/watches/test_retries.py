@@ -15,6 +15,8 @@ from tests.support.event_logs import miss, receive_plain
 from tests.support.firing import ID, state
 from tests.support.handlers import handling
 
+pytestmark = pytest.mark.slow
+
 
 class Outage:
     """Refuses the connections of webhooks, or lets them hang, until `kind` is cleared."""
@@ -55,7 +57,6 @@ async def seen(one):
     return overview, gauges["gossip.handler_oldest_event_age_seconds"]
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("kind", ["refused", "hangs"])
 async def test_an_unreachable_webhook_is_named_and_gets_all_events_in_order(outage, caplog, kind):
@@ -96,7 +97,6 @@ async def test_a_hung_webhook_is_named():
             assert "it is still running" in (await seen(one))[0]["Reason"]
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_an_event_that_expires_during_the_attempts_is_missed(outage, caplog):
     async with (
@@ -115,7 +115,6 @@ async def test_an_event_that_expires_during_the_attempts_is_missed(outage, caplo
     assert received(receiver) == [("b", "1")]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["refused", "hangs"])
 async def test_a_stop_before_the_request_is_sent_is_no_interruption(tmp_path, outage, kind):
     outage.kind, data = kind, str(tmp_path)
@@ -132,7 +131,6 @@ async def test_a_stop_before_the_request_is_sent_is_no_interruption(tmp_path, ou
     assert received(receiver) == [("a", "2")]
 
 
-@pytest.mark.slow
 async def test_a_key_watch_gets_the_newest_value_when_its_webhook_is_back(leader, outage):
     async with receiving() as receiver:
         config = {"path": f"http://127.0.0.1:{receiver.port}/"}

@@ -53,7 +53,6 @@ async def test_a_command_whose_only_program_cannot_run_is_not_started(command, c
     assert "id=e1" in caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "command",
     [

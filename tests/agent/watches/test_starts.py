@@ -11,7 +11,7 @@ from gossip.handlers.outcomes import HANDLED
 from simulations.virtual_agent import VirtualAgent, config_from_flags
 from tests.support.machines import until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 WATCH = {"type": "members", "args": ["list"]}
 HANDLER = "member-join,member-leave,member-failed,member-reap=note"
@@ -122,7 +122,6 @@ async def site(tmp_path, monkeypatch):
 # The watch
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("more", [{}, {"datacenter": "dc1"}])
 async def test_a_members_watch_first_runs_with_the_pool_of_a_slow_seed(site, more):
     await site.start("seed")
@@ -189,7 +188,6 @@ async def test_a_watch_that_a_reload_replaces_during_the_wait_runs_once(site):
 # Member handlers
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("own_end", ["leave", "kill"])
 @pytest.mark.parametrize(("end", "event"), [("leave", "leave b"), ("crash", "failed b")])
 async def test_a_departure_during_the_downtime_is_reported_once(site, own_end, end, event):
@@ -204,7 +202,6 @@ async def test_a_departure_during_the_downtime_is_reported_once(site, own_end, e
     assert await site.restart(60) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("own_end", ["leave", "kill"])
 @pytest.mark.parametrize(("prune", "events"), [(False, ["leave b"]), (True, ["leave b", "reap b"])])
 async def test_a_member_that_was_removed_during_the_downtime_has_left(site, own_end, prune, events):
@@ -216,7 +213,6 @@ async def test_a_member_that_was_removed_during_the_downtime_has_left(site, own_
     assert await site.restart(60) == events
 
 
-@pytest.mark.slow
 async def test_a_member_without_a_trace_is_reported_only_after_a_wait(site):
     await site.form()
     await site.leave("a")
@@ -229,7 +225,6 @@ async def test_a_member_without_a_trace_is_reported_only_after_a_wait(site):
     assert site.departures == ["leave b", "reap b"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("own_end", ["leave", "kill"])
 async def test_an_agent_that_has_not_reached_its_pool_reports_nothing(site, own_end):
     await site.form()
@@ -243,7 +238,6 @@ async def test_an_agent_that_has_not_reached_its_pool_reports_nothing(site, own_
     assert "failed seed" not in site.events
 
 
-@pytest.mark.slow
 async def test_meeting_a_newcomer_while_a_seed_is_missing_proves_nothing(site):
     await site.form()
     await site.leave("a")
@@ -255,7 +249,6 @@ async def test_meeting_a_newcomer_while_a_seed_is_missing_proves_nothing(site):
     assert "join b" in site.events
 
 
-@pytest.mark.slow
 async def test_strangers_cannot_tell_that_a_member_has_gone(site):
     await site.form()
     await site.leave("a")
@@ -264,7 +257,6 @@ async def test_strangers_cannot_tell_that_a_member_has_gone(site):
     assert await site.restart(LONG, ["new"]) == []
 
 
-@pytest.mark.slow
 async def test_a_member_that_stays_off_after_a_power_cut_has_failed(site):
     await site.form()
     for name in ("a", "b", "seed"):
@@ -273,7 +265,6 @@ async def test_a_member_that_stays_off_after_a_power_cut_has_failed(site):
     assert await site.restart(60) == ["failed b"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", ["leave", "crash"])
 async def test_a_member_that_is_back_gets_only_a_join(site, end):
     await site.form()
@@ -284,7 +275,6 @@ async def test_a_member_that_is_back_gets_only_a_join(site, end):
     assert site.events.count("join b") == 1
 
 
-@pytest.mark.slow
 async def test_a_failure_that_had_its_run_is_not_repeated(site):
     await site.form()
     await site.kill("b")
@@ -293,7 +283,6 @@ async def test_a_failure_that_had_its_run_is_not_repeated(site):
     assert await site.restart(60) == []
 
 
-@pytest.mark.slow
 async def test_a_departure_that_waited_for_a_busy_handler_is_reported_by_the_next_start(site):
     site.gate.clear()
     await site.form()
@@ -304,7 +293,6 @@ async def test_a_departure_that_waited_for_a_busy_handler_is_reported_by_the_nex
     assert await site.restart() == ["leave b"]
 
 
-@pytest.mark.slow
 async def test_the_successor_at_an_address_joins_after_the_departure(site):
     await site.form()
     await site.leave("a")
@@ -315,7 +303,6 @@ async def test_the_successor_at_an_address_joins_after_the_departure(site):
     assert site.events[-2:] == ["leave b", "join next"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("at_start", [[], ["user=other"], ["member-leave=other"]])
 async def test_a_handler_that_a_reload_adds_gets_no_earlier_failure(site, at_start):
     await site.form()
@@ -327,7 +314,6 @@ async def test_a_handler_that_a_reload_adds_gets_no_earlier_failure(site, at_sta
     assert site.departures == []
 
 
-@pytest.mark.slow
 async def test_a_start_without_handlers_forgets_the_members(site):
     await site.form()
     await site.kill("a")
@@ -337,7 +323,6 @@ async def test_a_start_without_handlers_forgets_the_members(site):
     assert await site.restart(60) == []
 
 
-@pytest.mark.slow
 async def test_a_clone_sets_the_members_aside(site):
     await site.form()
     await site.leave("a")
@@ -347,7 +332,6 @@ async def test_a_clone_sets_the_members_aside(site):
     assert (site.folder / "a/events/members.aside-1").exists()
 
 
-@pytest.mark.slow
 async def test_the_intact_lines_of_a_damaged_file_count(site, caplog):
     await site.form()
     await site.leave("a")

@@ -23,6 +23,8 @@ from tests.support.forwarding import join, stats
 from tests.support.processes import is_alive, pid_in
 lazy from agent.model.watches import Plan
 
+pytestmark = pytest.mark.slow
+
 NO_GRACE = "import gossip.handlers.runner as r\nr.GRACE = 0\n"
 
 
@@ -245,7 +247,6 @@ async def test_an_unreachable_http_handler_fails(caplog: pytest.LogCaptureFixtur
 # What is watched
 
 
-@pytest.mark.slow
 async def test_members_nodes_services_and_checks_are_watched_in_process(
     leader: TestAgent, tmp_path: Path
 ) -> None:
@@ -283,7 +284,6 @@ async def test_members_nodes_services_and_checks_are_watched_in_process(
     assert "db" in {node["Node"] for node in told(tmp_path / "nodes")[-1]}
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")  # whose requests would be counted too
 async def test_on_a_client_the_leader_answers_when_something_changes(
     leader: TestAgent, tmp_path: Path
@@ -348,7 +348,6 @@ async def test_a_reload_starts_and_stops_watches_and_leaves_the_others_alone(
         await eventually(lambda: watches.stats()["handling"] == 3)
 
 
-@pytest.mark.slow
 def test_configured_watches_start_reload_and_stop_with_the_process(
     tmp_path: Path,
 ) -> None:
@@ -376,7 +375,6 @@ def test_configured_watches_start_reload_and_stop_with_the_process(
     assert (code, err) == (0, "")
 
 
-@pytest.mark.slow
 def test_an_invalid_watch_is_reported_without_its_token(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     watches = [{"type": "event", "args": ["x"]}, {"type": "nodes", "token": "s3cret"}]

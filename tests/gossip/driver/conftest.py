@@ -1,4 +1,4 @@
-"""Every coroutine test of this folder runs on asyncio's own loop and on uvloop."""
+"""Members on loopback. Tests with the marker `both_loops` also run on uvloop."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -5,6 +5,8 @@ import pytest
 from gossip import Cluster, Config, ConfigError, SyncCluster
 from gossip.joining.addresses import checked_addresses
 
+pytestmark = pytest.mark.slow
+
 
 def config(name):
     return Config.local(name, bind="127.0.0.1", port=0)

@@ -12,6 +12,8 @@ from gossip import Cluster, Config, ConfigError, GossipError, JoinError, LimitEr
 from tests.support.agents import eventually
 lazy from tests.gossip.driver.conftest import StartNode
 
+pytestmark = pytest.mark.slow
+
 LATER = 5.0
 """Seconds after which a call counts as hung."""
 
@@ -127,7 +129,6 @@ async def test_another_event_loop_is_refused(start_node: StartNode, call: Call) 
         await asyncio.to_thread(lambda: asyncio.run(outcome(call, cluster)))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("rounds", range(12))
 async def test_a_join_ends_when_the_cluster_is_closed_in_its_middle(
     start_node: StartNode, rounds: int

@@ -32,7 +32,6 @@ async def test_large_calls_take_turns_with_the_rest_of_the_loop(start_node):
     assert len(set(started)) == len(payloads)
 
 
-@pytest.mark.slow
 async def test_calls_that_time_out_behind_blocked_threads_are_released(start_node):
     one, gate, runs = await start_node("one"), threading.Event(), []
 

@@ -6,6 +6,8 @@ from gossip import Config, MemberLeft, SyncCluster
 from tests.gossip.driver.test_exit import program
 from tests.support.driver import address
 
+pytestmark = pytest.mark.slow
+
 WORKER = """
     import time, {loop}
     from gossip import MemberFailed
@@ -32,7 +34,6 @@ WORKER = """
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_h8_a_blocked_worker_announces_a_death_and_leaves(loop):
     with (

@@ -10,6 +10,8 @@ from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
 from tests.support.virtual_time import in_virtual_time
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 
 
@@ -25,7 +27,6 @@ def in_pool(test, nodes=4):
     in_virtual_time(run())
 
 
-@pytest.mark.slow
 def test_receipts_name_the_members_that_lack_the_event():
     async def test(pool):
         assert (await pool["node1"].deliver("x")).complete
@@ -67,7 +68,6 @@ def test_a_receipt_with_standard_error_is_still_a_pair():
     assert {receipt} == {Receipt(ReceiptState.FAILED, 3)}
 
 
-@pytest.mark.slow
 def test_cancelling_or_closing_ends_the_wait():
     async def test(pool):
         await pool.pause("node2")
@@ -83,7 +83,6 @@ def test_cancelling_or_closing_ends_the_wait():
     in_pool(test)
 
 
-@pytest.mark.slow
 def test_large_events_that_together_exceed_the_log_all_arrive():
     async def test(pool):
         for number in range(20):

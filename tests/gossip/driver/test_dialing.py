@@ -13,6 +13,8 @@ from tests.support.own_network import run_in_own_network
 from tests.support.prerequisites import require_tun
 from tests.support.resets import ResettingServer
 
+pytestmark = pytest.mark.both_loops
+
 
 async def test_a_closed_port_is_recognised(host):
     with (

@@ -18,6 +18,8 @@ from simulations.world.trace import Trace
 from tests.support.virtual_time import in_virtual_time
 lazy from gossip import KeyResult
 
+pytestmark = pytest.mark.slow
+
 KEY, NEW, FORGED = bytes(range(32)), bytes(range(50, 82)), b"\x66" * 32
 NAMES = ["one", "two", "three"]
 STEPS: list[dict[str, Any]] = [
@@ -192,7 +194,6 @@ async def roll_out() -> None:
     await pool.close()
 
 
-@pytest.mark.slow
 @pytest.mark.promise(
     "Keys travel and are changed only encrypted, also while encryption is rolled out."
 )

@@ -12,6 +12,8 @@ from gossip import Cluster, Config, GossipError
 from tests.support.agents import eventually
 from tests.support.endings import Matrix, Subject
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 KEY = b"k" * 16
 
 
@@ -104,7 +106,6 @@ async def test_a_cancel_at_each_turn_of_the_loop_leaves_nothing(
     assert await getattr(matrix, cells)(again=again) > 10
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @once_or_again
 async def test_a_cancel_at_each_wait_and_step_cuts_no_clean_up(tmp_path, monkeypatch, again):
@@ -117,7 +118,6 @@ async def test_a_step_that_raises_in_virtual_time_skips_no_other(tmp_path, monke
     assert await Matrix(Member(tmp_path, 7946), monkeypatch).fail_steps() > 25
 
 
-@pytest.mark.slow
 @once_or_again
 @pytest.mark.parametrize("cells", ["cancel_starts", "cancel_stops"])
 async def test_a_cancel_at_each_wait_and_step_leaves_nothing(
@@ -127,12 +127,10 @@ async def test_a_cancel_at_each_wait_and_step_leaves_nothing(
     assert await getattr(matrix, cells)(again=again) > 5
 
 
-@pytest.mark.slow
 async def test_a_step_that_raises_skips_no_other(tmp_path, ports, monkeypatch):
     assert await Matrix(Member(tmp_path, ports.take(), seeds=[]), monkeypatch).fail_steps() > 25
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("turns", range(1, 25, 2))
 @pytest.mark.parametrize("spares_close", [False, True])
 async def test_a_close_finishes_if_all_tasks_are_cancelled_meanwhile(
@@ -186,7 +184,6 @@ class OneThreadPerJob(ThreadPoolExecutor):
             run()
 
 
-@pytest.mark.slow
 async def test_a_start_at_the_limit_of_threads_leaves_no_lock(tmp_path, ports, monkeypatch):
     """Each start gets one thread more than the last."""
     subject, start = Member(tmp_path, ports.take()), threading.Thread.start

@@ -31,6 +31,8 @@ from tests import ROOT
 from tests.support.agents import eventually
 from tests.support.driver import address
 
+pytestmark = pytest.mark.slow
+
 SAMPLE = ROOT / "tests/data/events-1.log"
 
 
@@ -107,7 +109,6 @@ async def test_what_has_expired_everywhere_is_told(file, caplog):
     assert "events missed origin=pool count=6" in caplog.messages
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_catch_up_waits_for_a_reader_but_not_for_a_forgotten_subscription():
     async with Cluster(config("pool")) as pool, Cluster(config("member")) as member:
@@ -199,7 +200,6 @@ async def test_a_cursor_from_before_a_restore_or_of_another_member_gives_a_gap(f
         assert shown(member.feed.read(other.feed.end)) == [Gap(0), 0, 2, 3]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("share", [0.0, 0.01, 0.3, 0.99])
 @pytest.mark.parametrize("damage", ["cut", "flipped"])
 async def test_a_damaged_file_gives_a_warning_and_a_gap(file, caplog, damage, share):
@@ -236,7 +236,6 @@ async def test_a_retention_of_0_keeps_payloads_off_the_disk_and_removes_older_on
         assert member.feed.read(start) == [Gap(2)]
 
 
-@pytest.mark.slow
 async def test_the_file_stays_within_its_bound(file):
     async with Cluster(config("member", event_log_size=65536), event_log=file) as member:
         for _ in range(40):
@@ -301,7 +300,6 @@ async def test_events_go_on_while_the_disk_is_full(file, disk, caplog, from_the_
     assert sum("No space left" in message for message in caplog.messages) == 1
 
 
-@pytest.mark.slow
 async def test_an_event_waits_for_its_write_but_not_for_a_hung_disk(file, disk, caplog):
     async with Cluster(config("member"), event_log=file) as member:
         events = member.subscribe(after="now")
@@ -316,7 +314,6 @@ async def test_an_event_waits_for_its_write_but_not_for_a_hung_disk(file, disk, 
         disk.may_write.set()
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("from_the_start", [False, True])
 async def test_the_log_fails_as_long_as_the_disk_is_full_without_further_events(

@@ -17,6 +17,8 @@ import pytest
 from gossip import Cluster, Config, ConfigError
 from tests.support.port_ranges import take_range
 
+pytestmark = pytest.mark.slow
+
 PRELUDE = """
 import asyncio, atexit, contextlib, multiprocessing, os, sys, threading
 from gossip import Cluster, Config, SyncCluster, Workers
@@ -77,7 +79,6 @@ def finish(text, kind="event"):
     return output.splitlines()
 
 
-@pytest.mark.slow
 def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
     text = """
         def job(_):
@@ -91,14 +92,12 @@ def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
     assert finish(text) == ["finished", "True", "cleanup"]
 
 
-@pytest.mark.slow
 def test_the_first_wait_says_that_atexit_functions_come_later():
     with program("cluster = busy()") as process:
         await_the_wait(process)
         assert process.stderr.readline().startswith("atexit functions run only after this wait")
 
 
-@pytest.mark.slow
 def test_a_flag_that_is_set_before_the_main_thread_returns_ends_the_wait():
     text = """
         stopping = threading.Event()
@@ -119,7 +118,6 @@ def test_a_flag_that_is_set_before_the_main_thread_returns_ends_the_wait():
     assert "kills" not in errors
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "send"),
     [
@@ -148,7 +146,6 @@ def test_the_exit_waits_for_the_handlers_of_a_closed_cluster(kind, send):
     assert finish(text, kind) == ["finished"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is_stored):
     text = f"""
@@ -170,7 +167,6 @@ def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is
     assert ("missed events" in errors) == ("may have finished" in errors) == is_stored
 
 
-@pytest.mark.slow
 def test_the_exit_waits_for_the_thread_of_a_coroutine():
     text = """
         async def job(_):
@@ -182,7 +178,6 @@ def test_the_exit_waits_for_the_thread_of_a_coroutine():
     assert finish(text) == ["finished", "resumed"]
 
 
-@pytest.mark.slow
 def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     text = """
         cluster = SyncCluster(CONFIG)
@@ -197,7 +192,6 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     assert finish(text, "query") == ["finished"]
 
 
-@pytest.mark.slow
 def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     port = take_range(ports, 1)[0]
     text = f"""
@@ -213,7 +207,6 @@ def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     assert finish(text) == ["finished", "False LEFT"]
 
 
-@pytest.mark.slow
 def test_a_child_of_multiprocessing_waits_for_its_handler():
     text = """
         child = multiprocessing.get_context("fork").Process(target=busy)
@@ -224,7 +217,6 @@ def test_a_child_of_multiprocessing_waits_for_its_handler():
     assert finish(text) == ["finished", "0"]
 
 
-@pytest.mark.slow
 def test_a_forked_child_does_not_wait_for_its_parents_handler():
     text = """
         busy()
@@ -234,7 +226,6 @@ def test_a_forked_child_does_not_wait_for_its_parents_handler():
     assert finish(text) == ["child 0", "finished"]
 
 
-@pytest.mark.slow
 def test_the_limit_logs_an_error_and_keeps_the_status():
     text = """
         from gossip.handlers import runner
@@ -248,7 +239,6 @@ def test_the_limit_logs_an_error_and_keeps_the_status():
     assert errors.endswith(KILLS.format("exit_timeout of 0.2 s has passed"))
 
 
-@pytest.mark.slow
 def test_one_ctrl_c_ends_the_wait():
     text = """
         from gossip.handlers import runner
@@ -262,7 +252,6 @@ def test_one_ctrl_c_ends_the_wait():
         assert process.wait() != -signal.SIGKILL
 
 
-@pytest.mark.slow
 def test_a_cluster_that_is_never_closed_begins_no_handler_in_the_last_wait():
     text = """
         from gossip.system.exits import is_last_wait
@@ -300,7 +289,6 @@ def test_a_wrong_limit_is_named(value, error):
         Cluster(Config.lan("a"), exit_timeout=value)
 
 
-@pytest.mark.slow
 def test_the_logged_remedy_for_sys_exit_ends_the_program():
     text = """
         async def restart(_):

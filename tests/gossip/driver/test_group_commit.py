@@ -29,6 +29,8 @@ from tests.support.agents import eventually, running
 from tests.support.prerequisites import missing
 from tests.support.slow_syncs import Disk
 
+pytestmark = pytest.mark.slow
+
 virtual = pytest.mark.virtual_time
 SYNC, WAIT = 0.02, 0.25
 LATE = "a sync is late"
@@ -123,7 +125,6 @@ async def test_an_event_outlasts_a_cut_just_after_the_call(site, method, options
 
 
 @virtual
-@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["", "?serf", "?large", "?receipts", "?retain"])
 async def test_a_200_follows_the_sync(tmp_path, disk, query):
     async with running("one", data_dir=str(tmp_path / "data")) as agent:
@@ -308,7 +309,6 @@ async def test_a_lone_fire_waits_for_one_sync_and_nobody_else_does(site):
 
 
 @virtual
-@pytest.mark.slow
 async def test_200_fires_of_20_clients_and_their_runs_take_under_half_a_second_more(site):
     async def client():
         for _ in range(10):
@@ -633,7 +633,6 @@ with SyncCluster(Config.local("app", bind="127.0.0.1", port=0), event_log=sys.ar
 """
 
 
-@pytest.mark.slow
 def test_a_hung_sync_does_not_stop_a_program_under_gevent(tmp_path):
     if find_spec("gevent") is None:
         missing("gevent is not installed; it is in the extra dev")

@@ -20,6 +20,8 @@ from tests.support import internals
 lazy from gossip import RotationStep
 lazy from gossip.keys.manager import KeyOperation
 
+pytestmark = pytest.mark.slow
+
 type Start = Callable[..., Awaitable[Cluster]]
 
 OLD, NEW, THIRD = bytes(32), b"\x01" * 32, b"\x02" * 16
@@ -135,7 +137,6 @@ async def test_a_pool_without_encryption_has_no_keys(start: Start, tmp_path: Pat
     assert files(tmp_path) == []
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_unresponsive_member_is_awaited_and_reported(start: Start) -> None:
     clusters = await pool(start, 3)
@@ -197,7 +198,6 @@ def refuse_to_use(_key: bytes) -> None:
     raise AssertionError
 
 
-@pytest.mark.slow
 async def test_r47_a_failed_member_keeps_the_old_key_in_use(start: Start) -> None:
     clusters = await pool(start, 3, **SOON_FAILED)
     await clusters[2].close()
@@ -272,7 +272,6 @@ async def test_r47_member_joining_during_rotation_is_detected(start: Start) -> N
     assert [step.ok for step in await steps_of(clusters[0], NEW)] == [True] * 5
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_member_that_arrives_after_the_install_gets_the_key(start: Start) -> None:
     first, second = await pool(start, 2)
@@ -288,7 +287,6 @@ async def test_a_member_that_arrives_after_the_install_gets_the_key(start: Start
     assert ring(first) == ring(late) == (NEW,)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_rotation_leaves_none_of_30_old_keys(start: Start) -> None:
     clusters = await pool(start, 2, keys=tuple(bytes([n]) * 32 for n in range(10, 40)))
@@ -327,7 +325,6 @@ async def test_a_rotation_stops_before_it_removes_the_key_of_a_rival(start: Star
     assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 3
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_the_own_key_of_a_newcomer_stops_no_rotation(start: Start) -> None:
     clusters = await pool(start, 2)
@@ -342,7 +339,6 @@ async def test_the_own_key_of_a_newcomer_stops_no_rotation(start: Start) -> None
     assert [ring(cluster) for cluster in (*clusters, late)] == [(NEW,)] * 3
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_spare_key_that_a_listed_member_gains_stops_no_rotation(start: Start) -> None:
     """The member may have restarted with it, or have replaced another one."""

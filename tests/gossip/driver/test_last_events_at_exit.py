@@ -9,7 +9,7 @@ from gossip import Cluster, Config, MemberStatus, UserEvent
 from tests.support.agents import eventually
 from tests.support.processes import output_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.both_loops, pytest.mark.slow]
 
 JOB = """
 import sys

@@ -12,6 +12,8 @@ from gossip.serf.snapshot import Snapshot
 from tests.support.agents import eventually
 from tests.support.driver import address
 
+pytestmark = pytest.mark.slow
+
 
 def config(name: str, port: int = 0) -> Config:
     return Config.local(name, bind="127.0.0.1", port=port, leave_propagate_delay=0.01)
@@ -50,7 +52,6 @@ async def fire(pool: Cluster, prefix: str, count: int) -> list[str]:
     return names
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("old", [0, 3])
 @pytest.mark.parametrize("way", ["joins", "is joined", "rejoins"])
 async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
@@ -109,7 +110,6 @@ async def test_a_member_that_met_only_itself_is_still_a_newcomer(pool: Cluster, 
     assert got == []
 
 
-@pytest.mark.slow
 async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cluster) -> None:
     got: list[str] = []
     async with run(None, got) as member, Cluster(config("friend")) as friend:
@@ -125,7 +125,6 @@ async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cl
 PEERS = b"alive: member 127.0.0.1:1\nalive: pool 127.0.0.1:2\n"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
@@ -150,7 +149,6 @@ async def test_a_snapshot_of_serf_or_an_earlier_release_repeats_no_event(
     assert got == expected
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "damaged"),
     [

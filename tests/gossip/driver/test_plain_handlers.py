@@ -18,6 +18,8 @@ from simulations.local.wait import eventually
 from tests.support.driver import address
 from tests.support.port_ranges import take_range
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 
 def member(name, **options):
     return SyncCluster(Config.lan(name, bind="127.0.0.1", port=0, suspicion_mult=60), **options)
@@ -31,7 +33,6 @@ def pair():
         yield a, b
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "error", [StopIteration, SystemExit, KeyboardInterrupt, GeneratorExit, asyncio.CancelledError]
 )
@@ -197,7 +198,6 @@ async def test_a_call_that_got_no_thread_before_the_close_did_not_run(pair, monk
     assert set(map(type, await errors)) == {gossip.AnswerLostError, gossip.MemberUnavailableError}
 
 
-@pytest.mark.slow
 def test_a_sync_cluster_responds_and_gives_outcomes(pair):
     a, b = pair
     b.on_query("load", lambda _: 1 / 0)
@@ -237,7 +237,6 @@ threading.Thread(target=serve).start()
 """
 
 
-@pytest.mark.slow
 def test_handlers_outlive_the_main_thread_and_hold_up_the_exit_only_to_its_limit():
     done = subprocess.run(
         [sys.executable, "-c", AFTER_MAIN], capture_output=True, text=True, timeout=100, check=True
@@ -283,7 +282,6 @@ print(leaves.get(60).member.name, "left")
 """
 
 
-@pytest.mark.slow
 def test_a_forked_child_keeps_no_port_and_leaves_after_its_last_thread(ports):
     command = [sys.executable, "-c", FORKS, str(take_range(ports, 2)[0])]
 

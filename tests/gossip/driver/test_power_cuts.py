@@ -13,6 +13,8 @@ from gossip.handlers import journal
 from tests.support.agents import eventually
 from tests.support.driver import address
 
+pytestmark = pytest.mark.slow
+
 
 def config(name):
     return Config.local(name, bind="127.0.0.1", port=0, leave_propagate_delay=0.01)
@@ -187,7 +189,6 @@ async def test_an_ordinary_event_and_its_run_cost_one_sync_each_at_most(tmp_path
     assert 1 <= [path for path, _ in synced].count(file) <= 21  # the start may write too
 
 
-@pytest.mark.slow
 async def test_a_latest_handler_does_not_go_back_after_a_cut_of_a_new_pool(tmp_path, synced):
     """The member has skipped the first event. The disk of the pool lacks the second."""
     ran, may_end = [], asyncio.Event()

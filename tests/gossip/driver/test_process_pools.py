@@ -16,8 +16,6 @@ from tests.support.driver import address
 from tests.support.port_ranges import take_range
 from tests.support.prerequisites import missing
 
-pytestmark = pytest.mark.slow
-
 IMPORTS = """
 import asyncio, atexit, multiprocessing, os, sys, threading, uuid
 from concurrent.futures import ProcessPoolExecutor
@@ -89,7 +87,6 @@ def program(tmp_path):
         yield Program(tmp_path, witness)
 
 
-@pytest.mark.quick
 def test_a_pool_adds_no_member_and_works_beside_a_fixed_port(program, ports):
     assert program.run(f"CONFIG = CONFIG.replace(port={ports.take()})", STARTS) == ["9"]
 

@@ -8,6 +8,8 @@ from gossip import Config, MemberFailed, MemberLeft, SyncCluster
 from tests.gossip.driver.test_exit import program
 from tests.support.driver import address
 
+pytestmark = pytest.mark.slow
+
 WAITING = {
     "Cluster": """
         async def main():
@@ -29,7 +31,6 @@ HEARS_CTRL_C = """
 """
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("kind", WAITING)
 def test_a_member_with_seeds_leaves_at_ctrl_c(kind):
     with SyncCluster(Config.lan("seed", bind="127.0.0.1", port=0)) as seed:
@@ -41,7 +42,6 @@ def test_a_member_with_seeds_leaves_at_ctrl_c(kind):
             assert isinstance(departures.get(timeout=30), MemberLeft)
 
 
-@pytest.mark.slow
 def test_only_a_child_of_multiprocessing_gives_up_the_port(ports, tmp_path):
     text = f"""
         from concurrent.futures import ProcessPoolExecutor

@@ -26,6 +26,8 @@ from tests.support import internals
 lazy from gossip.calls.queries import QueryHandler
 lazy from tests.gossip.driver.conftest import StartNode
 
+pytestmark = pytest.mark.slow
+
 
 def address(cluster: Cluster) -> str:
     return "{}:{}".format(*cluster.local_address)
@@ -338,7 +340,6 @@ async def test_a_handler_may_close_its_cluster(start_node: StartNode) -> None:
 # A lost name
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r14_name_conflict_loser_shuts_down_when_pools_merge(
     start_node: StartNode,

@@ -9,7 +9,7 @@ import pytest
 from gossip import Cluster, Config, ConfigError, GossipError, JoinError, LimitError
 lazy from simulations.fixture.virtual import VirtualCluster
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops, pytest.mark.gossip_cluster(nodes=1)]
 
 
 async def test_a_seed_that_starts_later_is_joined(
@@ -37,7 +37,6 @@ async def test_a_seed_that_starts_later_is_joined(
     assert joined == f"joined nodes=1 attempt={len(failed) + 1}"
 
 
-@pytest.mark.slow
 async def test_retry_join_can_time_out(gossip_cluster: VirtualCluster) -> None:
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:
@@ -56,7 +55,6 @@ async def test_the_first_node_may_have_the_same_list_as_the_others(
         assert await web.retry_join(["node1", "web"]) == 1
 
 
-@pytest.mark.slow
 async def test_retry_join_ends_when_the_cluster_closes(gossip_cluster: VirtualCluster) -> None:
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:

@@ -16,6 +16,8 @@ from gossip.system.locked_file import LockedFile
 from gossip.system.sockets import ACCEPTS, bound_socket
 from tests.support.agents import eventually
 
+pytestmark = [pytest.mark.slow, pytest.mark.both_loops]
+
 
 def member(folder):
     return Cluster(Config.local("app", bind="127.0.0.1", port=0), event_log=folder / "log")

@@ -10,8 +10,6 @@ import pytest
 from gossip import Config, MemberStatus, SyncCluster, UserEvent
 from tests.support.prerequisites import missing
 
-pytestmark = pytest.mark.slow
-
 PRELUDE = """
 import asyncio, contextlib, faulthandler, functools, random, signal, sys, threading, time
 from gossip import Cluster, Config, GossipError, SyncCluster
@@ -70,7 +68,6 @@ print(handled)
 """
 
 
-@pytest.mark.quick
 def test_a_signal_handler_may_call_during_another_call():
     assert run(REENTRY) == ["500"]
 

@@ -8,6 +8,8 @@ import pytest
 from gossip.driver.streams import Streams
 from gossip.system.zones import Zones
 
+pytestmark = pytest.mark.both_loops
+
 
 @pytest.mark.parametrize(("seconds_per_round", "expected"), [(0.001, 3), (0.1, 1)])
 async def test_a_slice_waits_for_more_rounds_only_if_they_are_short(seconds_per_round, expected):

@@ -27,6 +27,8 @@ from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.driver import address, alive, until_alive
 
+pytestmark = pytest.mark.slow
+
 FAST = {
     "probe_interval": 0.2,
     "probe_timeout": 0.1,
@@ -260,7 +262,6 @@ async def test_what_was_recorded_is_in_the_file_after_closing(rig: Rig) -> None:
     assert not internals.writer_worker(rig.writer).thread.is_alive()
 
 
-@pytest.mark.slow
 async def test_r41_a_file_that_has_grown_is_rewritten(rig: Rig) -> None:
     sizes = []
     for number in range(20_000):
@@ -518,7 +519,6 @@ async def test_r24_a_stale_snapshot_brings_no_foreign_members(
     assert [alive(other) for other in others[:2]] == [{"key"}, {"label"}]
 
 
-@pytest.mark.slow
 async def test_r38_a_node_starts_from_its_file_broken_at_any_byte(tmp_path: Path) -> None:
     snapshot = Snapshot()
     for number in range(1, 30):

@@ -10,8 +10,9 @@ import uvloop
 
 from gossip.system.sockets import bound_socket, stop_listening
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.sampled
+
 @pytest.mark.parametrize("turns", range(8))
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 def test_connection_being_accepted_is_closed(

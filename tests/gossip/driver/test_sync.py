@@ -26,6 +26,8 @@ from gossip.wire.address import join_host_port
 from tests.support import internals
 lazy from gossip import QueryReceived
 
+pytestmark = pytest.mark.slow
+
 SOON = 10.0
 
 
@@ -189,7 +191,6 @@ cluster = SyncCluster(Config.local("one", bind="127.0.0.1", port=0))
 """
 
 
-@pytest.mark.slow
 def test_use_after_fork_raises_with_advice() -> None:
     program = (
         START
@@ -212,7 +213,6 @@ else:
     assert "make a cluster in each worker after the fork" in output_of(program)
 
 
-@pytest.mark.slow
 def test_a_cluster_made_before_a_fork_may_be_started_after_it() -> None:
     program = (
         START
@@ -228,7 +228,6 @@ else:
     assert output_of(program) == "1\n"
 
 
-@pytest.mark.slow
 def test_a_program_that_forgets_to_close_ends_quietly() -> None:
     program = (
         START

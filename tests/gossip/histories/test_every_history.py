@@ -14,6 +14,8 @@ from tests.support.pages import section
 from tests.support.seeds import SHIFT, shifted
 from tests.support.shared import once
 
+pytestmark = pytest.mark.slow
+
 LEFT_OUT_WHEN_SLOW = ("restart", "new", "prune", "pause")
 WALKS, WALK_LENGTH = 25, 9
 EXCUSED = {
@@ -54,6 +56,8 @@ EXCUSED = {
 """How many histories of each search need an excuse, if any do."""
 PINNED_SEED = Setting().seed
 """The seed of those counts. Other seeds need other excuses, so no shift moves it."""
+SAMPLE = [("crash a", "return a"), ("cut a", "force a b"), ("leave a", "wipe a")]
+"""The beginnings that CI plays."""
 both_starts = pytest.mark.parametrize("has_past", [False, True], ids=["no past", "past"])
 
 
@@ -100,7 +104,6 @@ def four_slow_steps(tmp_path_factory):
     return search
 
 
-@pytest.mark.slow
 def test_two_quick_steps(tally):
     counts = check(histories(2), Setting(QUICK))
 
@@ -108,7 +111,6 @@ def test_two_quick_steps(tally):
     assert_pinned(counts, "2 quick steps")
 
 
-@pytest.mark.slow
 def test_two_quick_steps_with_a_late_network(tally):
     counts = check(with_late_network(2), Setting(QUICK, has_past=True))
 
@@ -116,20 +118,20 @@ def test_two_quick_steps_with_a_late_network(tally):
     assert_pinned(counts, "2 quick steps with a late network")
 
 
-@pytest.mark.slow
+@pytest.mark.search(start=SAMPLE)
 @both_starts
 @parts(2)
 def test_three_quick_steps(start, has_past, three_quick_steps, tally):
     tally("histories of 3 quick steps", three_quick_steps(start, has_past, shifted(PINNED_SEED)))
 
 
-@pytest.mark.slow
+@pytest.mark.search(start=SAMPLE[:1])
 @parts(2, LEFT_OUT_WHEN_SLOW)
 def test_four_slow_steps(start, four_slow_steps, tally):
     tally("histories of 4 slow steps", four_slow_steps(start, shifted(PINNED_SEED)))
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 @pytest.mark.timeout(600)  # alone, it plays the whole search
 @both_starts
@@ -141,7 +143,7 @@ def test_three_quick_steps_need_the_pinned_excuses(has_past, three_quick_steps):
     assert_pinned(counts, "3 quick steps with a past" if has_past else "3 quick steps")
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 @pytest.mark.timeout(600)
 def test_four_slow_steps_need_the_pinned_excuses(four_slow_steps):
@@ -165,18 +167,18 @@ def test_the_manual_states_each_excuse(excuse):
 
 if IS_NIGHTLY:
 
-    @pytest.mark.slow
+    @pytest.mark.search
     @parts(2)
     def test_four_quick_steps_with_a_fresh_seed(start, tally):
         setting = Setting(QUICK, has_past=SHIFT % 2 == 0, seed=SHIFT)
         tally("histories of 4 quick steps", check(part(start, 2, 4), setting))
 
-    @pytest.mark.slow
+    @pytest.mark.search
     def test_three_quick_steps_with_a_late_network_and_a_fresh_seed(tally):
         counts = check(with_late_network(3), Setting(QUICK, has_past=True, seed=SHIFT))
         tally("histories of 3 quick steps with a late network", counts)
 
-    @pytest.mark.slow
+    @pytest.mark.search
     @both_starts
     @pytest.mark.parametrize("pace", [QUICK, SLOW])
     @pytest.mark.parametrize("number", range(4))

@@ -12,12 +12,13 @@ from tests import ROOT
 from tests.gossip.histories.transcripts import COMMAND, FOLDER, replay
 from tests.support.pages import page
 
+pytestmark = pytest.mark.slow
+
 PATHS = sorted(FOLDER.glob("*.txt"))
 MAX_LINES, MAX_COLUMNS = 36, 100
 each_transcript = pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
 
 
-@pytest.mark.sampled
 @each_transcript
 def test_a_transcript_is_what_the_core_does(path):
     stored = path.read_text("utf-8")
@@ -54,7 +55,6 @@ def test_a_replay_keeps_comments_and_steps_and_replaces_the_rest():
     assert "stale" not in replayed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", "2"])
 def test_the_transcripts_do_not_depend_on_the_hash_seed(hash_seed):
     program = (

@@ -8,8 +8,9 @@ from gossip.recording import checkpoint
 from simulations.replay.replay import Replay
 from tests.support.machines import machines
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("anonymous", [False, True])
 async def test_a_record_with_calls_and_a_repeated_query_replays_exactly(anonymous):

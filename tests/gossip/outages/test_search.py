@@ -1,4 +1,4 @@
-"""The seeds that run in each build, the corners that they seldom draw, and the search's own guards."""
+"""The search's seeds, the corners that they seldom draw, and its own guards."""
 
 import pytest
 
@@ -7,6 +7,8 @@ from tests.gossip.outages.draw import RESTARTS, SIZES, Story, draw
 from tests.gossip.outages.operations import OPERATIONS
 from tests.gossip.outages.play import play
 from tests.support.effort import sample
+
+pytestmark = pytest.mark.slow
 
 SEEDS = range(sample(50, nightly=100))
 
@@ -21,19 +23,17 @@ STORIES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.search(seed=range(5))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_each_survivor_has_the_news_in_time_and_once(seed):
     assert play(draw(seed)).faults == [], draw(seed)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", STORIES)
 def test_a_story_that_needs_one_part_of_the_mechanism(name):
     assert play(STORIES[name]).faults == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_each_operation_is_late_without_the_mechanism(operation):
     size = 200 if operation == "leave" else 30  # a farewell goes directly to 64 members

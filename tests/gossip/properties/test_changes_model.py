@@ -10,6 +10,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from gossip.system.waiters import Changes
 from tests.support.effort import MACHINES
 
+pytestmark = pytest.mark.slow
+
 
 class ChangesMachine(RuleBasedStateMachine):
     """Waiters arrive, cancel, and wake only for the change that they wait for."""
@@ -91,5 +93,5 @@ class ChangesMachine(RuleBasedStateMachine):
         self.loop.close()
 
 
-TestChanges = pytest.mark.slow(ChangesMachine.TestCase)
+TestChanges = ChangesMachine.TestCase
 TestChanges.settings = MACHINES

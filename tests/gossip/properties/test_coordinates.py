@@ -14,6 +14,8 @@ from gossip.wire.messages import Ack, Ping
 from gossip.wire.values import decode_coordinate, encode_coordinate
 from tests.support.rigs import NodeRig, address_of
 
+pytestmark = pytest.mark.slow
+
 # Values that break arithmetic, values just within the limits, and arbitrary ones.
 edges = st.sampled_from([
     0.0, -0.0, 1e-6, -1e-6, 5e-324, 1e-300, 1e-5, 1.5, 10.0, 99.9, 100.0, -100.0, 1e9, 1e154, 1e308, -1e308,
@@ -43,7 +45,6 @@ def check(own: Coordinate) -> None:
     assert own.height >= 1e-5
 
 
-@pytest.mark.slow
 @given(st.lists(st.tuples(coordinates, numbers), max_size=30), st.integers(0, 100))
 def test_r33_own_coordinate_stays_usable_for_any_sample(
     answers: list[tuple[Coordinate, float]], seed: int
@@ -67,7 +68,6 @@ def test_r33_a_distance_is_never_an_error_nor_a_nan(a: Coordinate, b: Coordinate
         assert seconds == seconds  # noqa: PLR0124 - what a NaN is not
 
 
-@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(payloads, min_size=1, max_size=12), st.floats(0, 0.3))
 def test_r33_any_ack_payload_is_applied_safely_or_counted(answers: list[bytes], rtt: float) -> None:

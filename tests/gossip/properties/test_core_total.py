@@ -43,6 +43,8 @@ from tests.support import strategies as wire
 from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, ip_of
 lazy from gossip.events import Member
 
+pytestmark = pytest.mark.slow
+
 FEW = settings(max_examples=100, deadline=None)
 
 # Well-formed and hostile: names that exist, numbers at every edge, addresses of every kind.
@@ -160,7 +162,6 @@ def check_bounds(rig: NodeRig) -> None:
         assert not host.startswith(("224.", "ff"))
 
 
-@pytest.mark.slow
 @given(packets=st.lists(st.tuples(st.binary(max_size=120), sources), max_size=8))
 @FEW
 def test_s20_any_bytes_are_survived_and_counted(packets: list[tuple[bytes, Any]]) -> None:
@@ -189,7 +190,6 @@ def test_s20_g24_well_formed_hostile_packets_are_survived(steps: list[Any]) -> N
     check_bounds(rig)
 
 
-@pytest.mark.slow
 @given(
     message=st.one_of(stream_messages.map(encoded), st.binary(max_size=200)),
     cuts=st.lists(st.integers(0, 400), max_size=4),
@@ -211,7 +211,6 @@ def test_s20_arbitrary_inbound_stream_ends_cleanly(message: bytes, cuts: list[in
     check_bounds(rig)
 
 
-@pytest.mark.slow
 @given(
     kind=st.sampled_from(["join", "anti-entropy", "ping"]),
     message=st.one_of(stream_messages.map(encoded), st.binary(max_size=200)),
@@ -239,7 +238,6 @@ def test_s20_arbitrary_reply_to_a_dialed_stream_ends_cleanly(kind: str, message:
 
 
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_s13_a_flood_of_invented_members_intents_and_events_stays_within_bounds(seed: int) -> None:
     rig = node_rig()

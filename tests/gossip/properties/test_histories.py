@@ -1,6 +1,5 @@
 """The order of retained events from two histories."""
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -26,7 +25,6 @@ def merged(ours, theirs):
     return ids(table.events())
 
 
-@pytest.mark.slow
 @given(TIMES, TIMES)
 def test_both_sides_agree_and_each_keeps_its_order_whatever_its_clocks(left, right):
     ours = [event(f"a{n}", *times, node=str(n)) for n, times in enumerate(left)]
@@ -36,7 +34,6 @@ def test_both_sides_agree_and_each_keeps_its_order_whatever_its_clocks(left, rig
     assert sorted(ids(result), key=lambda ident: ident[0]) == ids(ours) + ids(theirs)
 
 
-@pytest.mark.slow
 @given(IDS, IDS)
 def test_a_joint_id_is_stable_and_wins_at_an_earlier_release(one, other):
     joint = joint_id(one, other)

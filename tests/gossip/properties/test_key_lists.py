@@ -2,12 +2,15 @@
 
 import re
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gossip.wire.keyring import encode_key
 from gossip.wire.serf import KeyRequest, KeyResponse, Query, QueryResponse, decode_serf
 from tests.support.rigs import PORT, NodeRig, ip_of
+
+pytestmark = pytest.mark.slow
 
 keys = st.lists(
     st.sampled_from([16, 24, 32]).flatmap(lambda size: st.binary(min_size=size, max_size=size)),

@@ -8,6 +8,8 @@ from gossip.errors import WireError
 from gossip.wire.keyring import Keyring, KeyringError
 from tests.support.effort import MACHINES
 
+pytestmark = pytest.mark.slow
+
 KEYS = [bytes((number,)) * size for number, size in ((1, 16), (2, 16), (3, 24), (4, 32))]
 keys = st.sampled_from(KEYS)
 
@@ -80,5 +82,5 @@ class KeyringMachine(RuleBasedStateMachine):
                     self.ring.decrypt(data, label)
 
 
-TestKeyring = pytest.mark.slow(KeyringMachine.TestCase)
+TestKeyring = KeyringMachine.TestCase
 TestKeyring.settings = MACHINES

@@ -12,6 +12,8 @@ from tests.support import internals
 from tests.support.effort import MACHINES
 from tests.support.rigs import info_of
 
+pytestmark = pytest.mark.slow
+
 NAMES = [f"m{number}" for number in range(9)]
 names = st.sampled_from(NAMES)
 WATCHED = {Status.ALIVE, Status.SUSPECT}
@@ -118,5 +120,5 @@ class TableMachine(RuleBasedStateMachine):
             assert sorted(record.info.name for record in records) == sorted(self.model)
 
 
-TestTable = pytest.mark.slow(TableMachine.TestCase)
+TestTable = TableMachine.TestCase
 TestTable.settings = MACHINES

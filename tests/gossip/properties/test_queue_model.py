@@ -10,6 +10,8 @@ from gossip.swim.broadcast import LOOKAHEAD, MESSAGE_OVERHEAD, Broadcast, Transm
 from tests.support.effort import MACHINES
 lazy from gossip.wire.address import Address
 
+pytestmark = pytest.mark.slow
+
 MEMBERS: list[Address] = [(f"10.0.0.{number}", 7946) for number in range(1, 5)]
 STRANGER: Address = ("192.0.2.1", 7946)
 targets = st.sampled_from(MEMBERS)
@@ -173,5 +175,5 @@ class QueueMachine(RuleBasedStateMachine):
         )
 
 
-TestQueue = pytest.mark.slow(QueueMachine.TestCase)
+TestQueue = QueueMachine.TestCase
 TestQueue.settings = MACHINES

@@ -13,6 +13,8 @@ from gossip.retained.table import Table, checksum_of, tombstone
 from gossip.wire.retained import RetainedEvent, decode_comparison
 from tests.support import strategies as wire
 
+pytestmark = pytest.mark.slow
+
 
 def entry(name, ltime, ident, origin, forgotten):
     event = RetainedEvent(name, b"v%d" % ltime, str(UUID(int=ident)), ltime, origin=origin)
@@ -36,7 +38,6 @@ def table_of(*batches):
     return table
 
 
-@pytest.mark.slow
 @given(wire.comparisons)
 def test_a_comparison_and_its_checksums_survive_the_wire(message):
     decoded = decode_comparison(message.encode())
@@ -56,7 +57,6 @@ def test_the_newest_event_wins_in_any_order_unless_it_is_forgotten(given_entries
     assert {(one.name, one.rank) for one in singly.events()} == newest.items() - forgotten
 
 
-@pytest.mark.slow
 @given(
     st.lists(st.lists(entries, min_size=3, max_size=8), min_size=3, max_size=3),
     st.permutations(list(permutations(range(3), 2))),

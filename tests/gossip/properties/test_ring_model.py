@@ -10,6 +10,8 @@ from gossip.wire.serf import UserEvent
 from tests.support import internals
 from tests.support.effort import MACHINES
 
+pytestmark = pytest.mark.slow
+
 SIZE = 8
 
 
@@ -74,5 +76,5 @@ class RingMachine(RuleBasedStateMachine):
         assert self.ring.first_hole(1, clock - 1, clock) == (holes[0] if holes else None)
 
 
-TestRing = pytest.mark.slow(RingMachine.TestCase)
+TestRing = RingMachine.TestCase
 TestRing.settings = MACHINES

@@ -20,6 +20,8 @@ from gossip.serf.snapshot import Snapshot
 from tests.support import internals
 from tests.support.effort import MACHINES
 
+pytestmark = pytest.mark.slow
+
 NAMES = st.sampled_from(["a", "b c", "näme", "\udcff", "alive: x", "", "x\nleave"])
 WRITABLE = {"a", "b c", "näme", "\udcff", "alive: x"}
 LAST_OCTETS = st.integers(1, 3)
@@ -127,11 +129,10 @@ class SnapshotMachine(RuleBasedStateMachine):
         assert seen.skipped == 0
 
 
-TestSnapshotMachine = pytest.mark.slow(SnapshotMachine.TestCase)
+TestSnapshotMachine = SnapshotMachine.TestCase
 TestSnapshotMachine.settings = MACHINES
 
 
-@pytest.mark.slow
 @given(data=st.binary(max_size=400), rejoin=st.booleans())
 def test_r38_any_bytes_give_a_state(data: bytes, rejoin: bool) -> None:
     snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin)
@@ -159,7 +160,6 @@ def test_r38_lines_in_any_order_give_a_state(lines: list[bytes], rejoin: bool, t
     assert state(Snapshot.replay(snapshot.image())) == state(snapshot)
 
 
-@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.data())
 def test_s19_a_broken_file_of_ours_names_no_address_that_was_not_in_it(data: st.DataObject) -> None:

@@ -10,6 +10,8 @@ from gossip.swim.runtime.timers import Timer, Timers
 from tests.support import internals
 from tests.support.effort import MACHINES
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass
 class Entry:
@@ -92,5 +94,5 @@ class TimersMachine(RuleBasedStateMachine):
         assert len(internals.timer_heap(self.timers)) <= 2 * len(self.pending) + 66
 
 
-TestTimers = pytest.mark.slow(TimersMachine.TestCase)
+TestTimers = TimersMachine.TestCase
 TestTimers.settings = MACHINES

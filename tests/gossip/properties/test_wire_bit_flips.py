@@ -12,6 +12,8 @@ from gossip.wire.serf import JoinIntent, UserEvent, decode_serf
 from tests.support.wire import KEY, packet_codec
 lazy from gossip.wire.packet import PacketCodec
 
+pytestmark = pytest.mark.slow
+
 
 def random_message(random: Random) -> Message:
     name = f"node-{random.randrange(1000)}"
@@ -65,12 +67,10 @@ def wrongly_accepted(codec: PacketCodec, count: int, *, crc: bool) -> list[str]:
     return found
 
 
-@pytest.mark.slow
 def test_r36_flipped_bit_behind_a_checksum_is_refused() -> None:
     assert wrongly_accepted(packet_codec(), 1000, crc=True) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"label": "prod"}])
 def test_r36_flipped_bit_under_encryption_is_refused(settings: dict[str, Any]) -> None:
     assert wrongly_accepted(packet_codec(KEY, **settings), 100, crc=False) == []

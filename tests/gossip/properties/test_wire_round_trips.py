@@ -24,6 +24,8 @@ from gossip.wire.values import (
 from tests.support import strategies as wire
 from tests.support.wire import numbered_nonces, read_all
 
+pytestmark = pytest.mark.slow
+
 settings_of_layers = st.fixed_dictionaries(
     {
         "keyring": st.lists(wire.aes_keys, max_size=3).map(Keyring),
@@ -33,19 +35,16 @@ settings_of_layers = st.fixed_dictionaries(
 )
 
 
-@pytest.mark.slow
 @given(wire.packet_messages)
 def test_packet_message(message: Message) -> None:
     assert decode_message(message.encode()) == message
 
 
-@pytest.mark.slow
 @given(wire.serf_messages)
 def test_serf_message(message: SerfMessage) -> None:
     assert decode_serf(message.encode()) == message
 
 
-@pytest.mark.slow
 @given(wire.states)
 def test_state_in_its_ring_keeps_each_slot(state: StateSync) -> None:
     slots = {ltime % 512: (ltime, events) for ltime, events in state.events}
@@ -54,13 +53,11 @@ def test_state_in_its_ring_keeps_each_slot(state: StateSync) -> None:
     assert decoded.events == [slots[index] for index in sorted(slots)]
 
 
-@pytest.mark.slow
 @given(wire.tags)
 def test_tags(tags: dict[str, str]) -> None:
     assert decode_tags(encode_tags(tags)) == tags
 
 
-@pytest.mark.slow
 @given(st.lists(wire.texts, max_size=5), wire.texts, wire.texts)
 def test_filters(names: list[str], tag: str, expr: str) -> None:
     assert decode_filter(NodeFilter(names).encode()) == NodeFilter(names)
@@ -75,7 +72,6 @@ def test_coordinate(coordinate: Coordinate) -> None:
     assert decode_coordinate(encode_coordinate(coordinate)) == coordinate
 
 
-@pytest.mark.slow
 @given(
     settings_of_layers,
     st.lists(wire.packet_messages, min_size=1, max_size=6),
@@ -92,7 +88,6 @@ def test_packet(settings: dict[str, object], messages: list[Message], crc: bool)
     assert codec.dropped_parts == 0
 
 
-@pytest.mark.slow
 @given(settings_of_layers, wire.stream_messages, st.booleans(), st.integers(1, 300))
 def test_stream(settings: dict[str, object], message: Message, dialer: bool, size: int) -> None:
     codec = StreamCodec(new_nonce=numbered_nonces(), **settings)  # type: ignore[arg-type] # drawn
@@ -104,13 +99,11 @@ def test_stream(settings: dict[str, object], message: Message, dialer: bool, siz
     assert read_all(StreamReader(codec, dialer=not dialer), pieces) == message
 
 
-@pytest.mark.slow
 @given(st.one_of(st.binary(max_size=2000), st.text("ab", max_size=5000).map(str.encode)))
 def test_lzw(plain: bytes) -> None:
     assert decompress(compress(plain), len(plain)) == plain
 
 
-@pytest.mark.slow
 @given(
     st.lists(st.sampled_from((b"member", b"alive", b"\x00" * 50, b"\xc0", b"x")), max_size=2000),
     st.integers(1, 500),
@@ -125,7 +118,6 @@ def test_lzw_in_steps(words: list[bytes], max_output: int, max_input: int) -> No
     assert b"".join(pieces) == plain
 
 
-@pytest.mark.slow
 @given(st.binary(max_size=64))
 def test_undecodable_text_keeps_its_bytes(data: bytes) -> None:
     text = data.decode("utf-8", "surrogateescape")

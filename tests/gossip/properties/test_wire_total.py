@@ -22,6 +22,8 @@ from tests.support import strategies as wire
 from tests.support.wire import KEY, keys_of, packet_codec, stream_codec, vectors
 lazy from gossip.wire.packet import PacketCodec
 
+pytestmark = pytest.mark.slow
+
 packets = st.sampled_from([bytes.fromhex(v["hex"]) for v in vectors("udp") if not v.get("key")])
 streams = st.sampled_from([bytes.fromhex(v["hex"]) for v in vectors("tcp") if not v.get("key")])
 sealed = st.sampled_from([v for v in vectors("udp", "tcp") if v.get("key")])
@@ -111,7 +113,6 @@ any_bytes = st.binary(max_size=300)
 typed = st.builds(lambda kind, body: bytes((kind,)) + body, st.integers(0, 15), anything_packed)
 
 
-@pytest.mark.slow
 @given(st.one_of(any_bytes, wire.damaged(packets), wire.damaged(wire.damaged(packets)), typed))
 def test_packet(data: bytes) -> None:
     attempt_packet(packet_codec(), data)
@@ -120,26 +121,22 @@ def test_packet(data: bytes) -> None:
     attempt(describe_packet, data)
 
 
-@pytest.mark.slow
 @given(st.one_of(any_bytes, wire.damaged(encoded_comparisons), anything_packed))
 def test_comparison(data: bytes) -> None:
     attempt(decode_comparison, data)
 
 
-@pytest.mark.slow
 @given(st.one_of(any_bytes, wire.damaged(encoded_messages), typed))
 def test_message(data: bytes) -> None:
     attempt(decode_message, data)
 
 
-@pytest.mark.slow
 @given(st.one_of(any_bytes, wire.damaged(encoded_serf), typed))
 def test_serf_message(data: bytes) -> None:
     attempt(decode_serf, data)
     attempt(describe_packet, b"\x08" + data)
 
 
-@pytest.mark.slow
 @given(
     st.one_of(any_bytes, wire.damaged(streams), wire.damaged(wire.damaged(streams)), typed),
     st.integers(1, 400),
@@ -151,7 +148,6 @@ def test_stream(data: bytes, size: int) -> None:
     attempt(describe_stream, data)
 
 
-@pytest.mark.slow
 @given(typed, st.booleans())
 def test_content_of_authentic_streams_and_packets(inner: bytes, compressed: bool) -> None:
     codec = stream_codec(KEY, compress=compressed)
@@ -160,7 +156,6 @@ def test_content_of_authentic_streams_and_packets(inner: bytes, compressed: bool
     attempt_packet(packet_codec(KEY), packet)
 
 
-@pytest.mark.slow
 @given(sealed, st.integers(0, 2**16), st.binary(min_size=1, max_size=4))
 def test_damaged_encrypted_traffic(recorded: dict[str, Any], at: int, new: bytes) -> None:
     data = bytes.fromhex(recorded["hex"])
@@ -171,7 +166,6 @@ def test_damaged_encrypted_traffic(recorded: dict[str, Any], at: int, new: bytes
     attempt(describe_stream, data, keys=keys, label=label)
 
 
-@pytest.mark.slow
 @given(
     st.one_of(
         any_bytes,
@@ -191,7 +185,6 @@ def test_lzw(data: bytes) -> None:
         assert 0 <= error.offset <= len(data)
 
 
-@pytest.mark.slow
 @given(st.one_of(any_bytes, anything_packed, anything_packed.map(lambda body: b"\xff" + body)))
 def test_values(data: bytes) -> None:
     for decode in (decode_tags, decode_filter, decode_coordinate):
@@ -209,7 +202,6 @@ def test_h1_usable_addresses_are_shown_as_text(raw: bytes, port: int) -> None:
         attempt(lambda data: format_address(data, port), raw)
 
 
-@pytest.mark.slow
 @given(st.one_of(st.text(max_size=40), st.text("[]:./%0123456789abcdef-", max_size=40)))
 def test_r35_typed_address_is_parsed_or_refused(text: str) -> None:
     error = refused(parse_seed, text, 7946)

@@ -11,6 +11,8 @@ from gossip.recording.recorder import Recorder
 from tests import ROOT
 from tests.support.rigs import STRANGER, NodeRig
 
+pytestmark = pytest.mark.slow
+
 PLACE = re.compile(r"_?[A-Z]\w*\.\w+")
 CORE = ("wire", "swim", "serf", "events.py", "config.py")
 USERS = ("gossip/recording", "simulations/replay")

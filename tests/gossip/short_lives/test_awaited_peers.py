@@ -14,7 +14,7 @@ from simulations.replay.replay import Replay
 from tests.gossip.short_lives.test_verdicts import HOST, KEY, KEYED, NEW_KEY, PORTS, rotate
 from tests.support.machines import machines, until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from gossip import Cluster, Config, MemberStatus
 from gossip.serf.user_events.last_changes import RECENT_CHANGE, STATE_WAIT
 from tests.gossip.short_lives.play import KEY, drop_connections, until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
 @pytest.fixture

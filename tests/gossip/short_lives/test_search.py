@@ -1,4 +1,4 @@
-"""The seeds that run in each build, the stories that once failed, and the search's own guards."""
+"""The search's seeds, the stories that once failed, and its own guards."""
 
 import pytest
 
@@ -7,6 +7,8 @@ from tests.gossip.short_lives.calls import CALLS, EXCUSED, METHODS
 from tests.gossip.short_lives.draw import BLOCKED_PORTS, ENDINGS, Job, Story, draw
 from tests.gossip.short_lives.play import play
 from tests.gossip.short_lives.witness import Life, Promise, judge
+
+pytestmark = pytest.mark.slow
 
 SEEDS = range(100)
 
@@ -31,14 +33,13 @@ STORIES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.search(seed=[*range(8), 46, 47, 54, 71, 98])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_each_call_of_a_short_job_has_its_effect_or_the_job_is_warned(seed):
     faults, _ = play(draw(seed))
     assert faults == [], draw(seed)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", STORIES)
 def test_a_story_that_once_failed_needs_no_warning(name):
     faults, lives = play(STORIES[name])
@@ -46,7 +47,6 @@ def test_a_story_that_once_failed_needs_no_warning(name):
     assert [text for life in lives for text in life.warnings if "closing" in text] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("calls", "warning"),
     [

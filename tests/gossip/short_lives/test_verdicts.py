@@ -8,7 +8,7 @@ from gossip import MemberFailed, MemberStatus, Workers
 from gossip.joining.workers import FAILURE_SHOWN
 from tests.support.machines import machines, until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 KEY, NEW_KEY = b"k" * 32, b"n" * 32
 KEYED = {"keys": [KEY]}
@@ -58,7 +58,6 @@ async def test_a_suspect_that_refutes_gives_its_receipt(pool):
     assert (receipts.complete, receipts.members["c"].state) == (True, "received")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ignore_failed", [False, True])
 async def test_a_rotation_stops_for_a_member_that_is_suspected_at_the_join(pool, ignore_failed):
     await join_beside_a_suspect(pool)
@@ -72,7 +71,6 @@ async def test_a_rotation_stops_for_a_member_that_is_suspected_at_the_join(pool,
     assert list(pool["c"].gossip_keys()) == [NEW_KEY]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("prune", [False, True])
 @pytest.mark.parametrize("caller", ["job", "a"])
 async def test_a_suspect_no_longer_counts_once_it_is_forced_to_leave(pool, caller, prune):
@@ -103,7 +101,6 @@ async def kill_a_run(pool, stage, *, is_port_reused=True):
     await until(lambda: STAGES[stage](pool["a"]))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_port_reused", [True, False])
 @pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_no_later_delivery(pool, stage, is_port_reused):
@@ -113,7 +110,6 @@ async def test_a_killed_run_fails_no_later_delivery(pool, stage, is_port_reused)
     assert (receipts.complete, sorted(receipts.members)) == (True, ["a", "b", "c", "job"])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_neither_of_two_runs_that_start_together(pool, stage):
     await kill_a_run(pool, stage)
@@ -126,7 +122,6 @@ async def test_a_killed_run_fails_neither_of_two_runs_that_start_together(pool, 
         assert receipts.complete
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_no_run_while_its_successor_leaves(pool, stage):
     await kill_a_run(pool, stage)
@@ -142,7 +137,6 @@ async def test_a_killed_run_fails_no_run_while_its_successor_leaves(pool, stage)
     await closing
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_no_later_rotation(pool, stage):
     await kill_a_run(pool, stage)
@@ -150,7 +144,6 @@ async def test_a_killed_run_fails_no_later_rotation(pool, stage):
     assert await rotate(pool, "job") == ""
 
 
-@pytest.mark.slow
 async def test_only_a_run_on_its_host_removes_a_killed_run_for_all(pool):
     await kill_a_run(pool, "long failed")
     await start_run(pool, "remote", host="10.9.0.2")
@@ -164,7 +157,6 @@ async def test_only_a_run_on_its_host_removes_a_killed_run_for_all(pool):
     assert (await pool.call("remote", "deliver", "deploy")).complete
 
 
-@pytest.mark.slow
 async def test_an_omitted_run_is_still_reported_as_failed(pool):
     failures = pool["a"].subscribe(kinds=(MemberFailed,))
     await kill_a_run(pool, "unnoticed")
@@ -173,7 +165,6 @@ async def test_an_omitted_run_is_still_reported_as_failed(pool):
     assert (await asyncio.wait_for(anext(failures), 60)).member.name == "killed"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
 async def test_a_paused_run_counts(pool, stage):
     await start_run(pool, "killed")
@@ -186,7 +177,6 @@ async def test_a_paused_run_counts(pool, stage):
     assert pool["a"].member("killed").status in {MemberStatus.ALIVE, MemberStatus.FAILED}
 
 
-@pytest.mark.slow
 async def test_a_failed_member_in_the_range_counts_if_it_is_no_worker(pool):
     await pool.start("killed", settings=KEYED | {"bind": HOST, "port": PORTS[-1]})
     await pool.machine("killed").kill()
@@ -196,7 +186,6 @@ async def test_a_failed_member_in_the_range_counts_if_it_is_no_worker(pool):
     assert (await pool.call("job", "deliver", "deploy")).members["killed"].state == "down"
 
 
-@pytest.mark.slow
 async def test_a_sibling_that_dies_after_the_firing_counts(pool):
     has_begun = asyncio.Event()
 

@@ -19,7 +19,7 @@ from gossip import (
     UserEvent,
 )
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 
 @runtime_checkable
@@ -40,7 +40,6 @@ class Object:
         yield
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("options", "warning"),
     [
@@ -69,7 +68,6 @@ def test_a_subscription_that_can_yield_gets_no_warning(gossip_cluster, caplog):
     assert caplog.messages == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("generator", [plain, asynchronous, partial(plain), Object()])
 async def test_a_handler_that_is_a_generator_gets_a_warning(gossip_cluster, caplog, generator):
     cluster = gossip_cluster["node1"]
@@ -92,7 +90,6 @@ def test_members_are_hashable_and_still_differ_by_their_tags(gossip_cluster):
     assert len({member, replace(member, tags={}), replace(member, tags={"a": "b"})}) == 2
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("key", "ending"),
     [(b64encode(bytes(32)) + b"\n", "long; it is still base64, so decode it"), (bytes(45), "long")],

@@ -17,7 +17,10 @@ from gossip.wire.messages import Ping
 from simulations.replay.replay import Replay
 from tests.support.wire import KEY, stream_codec
 
-pytestmark = pytest.mark.gossip_cluster(nodes=3, config={"keys": (KEY,), "label": "east"})
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.gossip_cluster(nodes=3, config={"keys": (KEY,), "label": "east"}),
+]
 MIB = 1 << 20
 
 
@@ -46,7 +49,6 @@ async def outcomes(calls):
     return Counter(type(result) for result in results)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["node1", "node2"])
 async def test_each_outcome_of_a_handler_has_its_error(gossip_cluster, name):
     caller, member = gossip_cluster["node1"], gossip_cluster[name]
@@ -102,7 +104,6 @@ async def test_members_that_are_gone_or_take_no_calls(gossip_cluster):
             await caller.ask(name, "echo")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["restart", "partition"])
 async def test_a_call_ends_with_its_member_and_is_not_repeated(gossip_cluster, fault):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node2"], 500)
@@ -120,7 +121,6 @@ async def test_a_call_ends_with_its_member_and_is_not_repeated(gossip_cluster, f
     assert runs + later == [b"once", b"next"]
 
 
-@pytest.mark.slow
 async def test_no_handler_runs_twice_under_faults(gossip_cluster, monkeypatch):
     monkeypatch.setattr(answering, "MAX_CHANNELS", 1)  # the callers evict each other
     dice, results, runs = random.Random(1), {}, [serve(gossip_cluster["node3"], 0.02)]
@@ -155,7 +155,6 @@ async def test_no_handler_runs_twice_under_faults(gossip_cluster, monkeypatch):
     assert {gossip.AskTimeoutError, gossip.BusyError} <= set(results.values())
 
 
-@pytest.mark.slow
 async def test_a_request_that_crosses_the_end_of_its_channel_is_sent_again(
     gossip_cluster, monkeypatch
 ):
@@ -173,7 +172,6 @@ async def test_a_request_that_crosses_the_end_of_its_channel_is_sent_again(
     assert runs == [b"first", b"evicts", b"crosses"]
 
 
-@pytest.mark.slow
 async def test_a_stranger_at_the_address_runs_no_handler(gossip_cluster):
     await gossip_cluster.kill("node2")
     with gossip_cluster.on("node2"):
@@ -188,7 +186,6 @@ async def test_a_stranger_at_the_address_runs_no_handler(gossip_cluster):
     await stranger.close()
 
 
-@pytest.mark.slow
 async def test_a_recorded_request_does_not_run_again(gossip_cluster):
     member, codec = gossip_cluster["node2"], stream_codec(KEY, label="east")
     runs = serve(member)
@@ -214,7 +211,6 @@ async def test_a_recorded_request_does_not_run_again(gossip_cluster):
     assert member.stats()["streams_refused_ask"] == "2"
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=3, config={"max_streams": 4})
 async def test_a_flood_is_bounded_and_takes_no_slots(gossip_cluster, monkeypatch):
     monkeypatch.setattr(asking, "MAX_ASKING", 100)
@@ -236,7 +232,6 @@ async def test_a_flood_is_bounded_and_takes_no_slots(gossip_cluster, monkeypatch
     assert member.stats()["asks_refused_busy"] == "4"
 
 
-@pytest.mark.slow
 async def test_a_channel_is_kept_while_it_is_used(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     member.on_query("number", lambda query: bytes([query.id]))
@@ -249,7 +244,6 @@ async def test_a_channel_is_kept_while_it_is_used(gossip_cluster):
     assert list(numbers) == [1, 2, 3, 4, 1]
 
 
-@pytest.mark.slow
 async def test_a_caller_keeps_a_bounded_number_of_channels(gossip_cluster, monkeypatch):
     monkeypatch.setattr(asking, "MAX_CHANNELS", 1)
     names = ["node2", "node2", "node3", "node2"]
@@ -261,7 +255,6 @@ async def test_a_caller_keeps_a_bounded_number_of_channels(gossip_cluster, monke
     assert list(b"".join(numbers)) == [1, 2, 1, 1]
 
 
-@pytest.mark.slow
 async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
     codec = stream_codec(KEY, label="east")
     reader, writer = await asyncio.open_connection(*gossip_cluster["node2"].local_address)
@@ -273,7 +266,6 @@ async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
     writer.close()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("turns", [0, 1, 2, None])
 async def test_closing_ends_the_calls(gossip_cluster, turns):
     caller = gossip_cluster["node1"]
@@ -290,7 +282,6 @@ async def test_closing_ends_the_calls(gossip_cluster, turns):
     assert await asyncio.wait_for(outcomes(calls), 0.1) == {gossip.GossipError: 140}
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=2, config={"record_size": 1 << 20})
 async def test_records_replay_and_hold_no_call(gossip_cluster):
     members = gossip_cluster["node1"], gossip_cluster["node2"]

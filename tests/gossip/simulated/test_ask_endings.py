@@ -19,7 +19,7 @@ from tests.gossip.simulated.test_ask import (
 )
 from tests.support.wire import stream_codec
 
-pytestmark = pytest.mark.gossip_cluster(nodes=3)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=3)]
 
 
 def now():
@@ -32,7 +32,6 @@ def key_of(cluster, *names):
     return next(k for k in keys if tuple(m.name for m in cluster.owners(k, len(names))) == names)
 
 
-@pytest.mark.slow
 async def test_a_closing_member_finishes_its_calls_and_refuses_new_ones(gossip_cluster):
     caller, member, other = (gossip_cluster[name] for name in gossip_cluster.names)
     serve(other)
@@ -79,7 +78,6 @@ async def test_a_channel_that_closes_as_it_opens_loses_no_call(gossip_cluster):
         await gossip_cluster["node1"].ask("node2", "echo")
 
 
-@pytest.mark.slow
 async def test_every_call_to_a_stalled_member_ends_at_its_failure(gossip_cluster):
     caller = gossip_cluster["node1"]
     serve(gossip_cluster["node2"])
@@ -92,7 +90,6 @@ async def test_every_call_to_a_stalled_member_ends_at_its_failure(gossip_cluster
     assert ended == {gossip.AnswerLostError: 1, gossip.AskTimeoutError: 1}
 
 
-@pytest.mark.slow
 async def test_the_time_in_a_stall_counts_against_a_request(gossip_cluster):
     caller, member, left = gossip_cluster["node1"], gossip_cluster["node2"], []
     member.on_query("write", lambda query: left.append(query.deadline - now()))
@@ -106,7 +103,6 @@ async def test_the_time_in_a_stall_counts_against_a_request(gossip_cluster):
     assert member.stats()["asks_expired"] == "1"
 
 
-@pytest.mark.slow
 async def test_a_request_that_only_seems_old_is_sent_again(gossip_cluster, monkeypatch):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node2"])
     await caller.ask("node2", "echo", b"first")
@@ -119,7 +115,6 @@ async def test_a_request_that_only_seems_old_is_sent_again(gossip_cluster, monke
     assert gossip_cluster["node2"].stats()["asks_expired"] == "1"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("hops", [1, 2, 6])
 async def test_nested_calls_finish_or_are_refused_at_once(gossip_cluster, hops):
     one, two = gossip_cluster["node1"], gossip_cluster["node2"]
@@ -141,7 +136,6 @@ async def test_nested_calls_finish_or_are_refused_at_once(gossip_cluster, hops):
     assert answers == {b"end"} if hops <= 2 else b"busy" in answers
 
 
-@pytest.mark.slow
 async def test_slow_calls_do_not_hold_up_the_data_of_a_member(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     serve(member, 4)
@@ -153,7 +147,6 @@ async def test_slow_calls_do_not_hold_up_the_data_of_a_member(gossip_cluster):
     await slow
 
 
-@pytest.mark.slow
 async def test_calls_and_failed_handlers_are_counted(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     serve(member)
@@ -172,7 +165,6 @@ async def test_calls_and_failed_handlers_are_counted(gossip_cluster):
     assert member.telemetry().stats.items() >= {"asks_received": 2, "handlers_failed": 3}.items()
 
 
-@pytest.mark.slow
 async def test_wrong_arguments_are_named(gossip_cluster):
     caller = gossip_cluster["node1"]
     for call in (
@@ -187,7 +179,6 @@ async def test_wrong_arguments_are_named(gossip_cluster):
         await caller.ask_owner(42, "echo")
 
 
-@pytest.mark.slow
 async def test_the_successor_of_an_ended_owner_is_asked_at_once(gossip_cluster):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node3"])
     key = key_of(caller, "node2", "node3")
@@ -199,7 +190,6 @@ async def test_the_successor_of_an_ended_owner_is_asked_at_once(gossip_cluster):
     assert caller.owner(key).name == "node2"
 
 
-@pytest.mark.slow
 async def test_an_unreachable_owner_keeps_its_key_until_it_has_failed(gossip_cluster):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node3"])
     key = key_of(caller, "node2", "node3")
@@ -211,7 +201,6 @@ async def test_an_unreachable_owner_keeps_its_key_until_it_has_failed(gossip_clu
     assert caller.member("node2").status is gossip.MemberStatus.FAILED
 
 
-@pytest.mark.slow
 async def test_no_successor_is_asked_if_the_handler_may_have_run(gossip_cluster):
     caller = gossip_cluster["node1"]
     first, second = serve(gossip_cluster["node2"], 500), serve(gossip_cluster["node3"])
@@ -225,7 +214,6 @@ async def test_no_successor_is_asked_if_the_handler_may_have_run(gossip_cluster)
     assert second == []
 
 
-@pytest.mark.slow
 async def test_an_owner_and_its_handler_are_awaited_until_the_timeout(gossip_cluster):
     caller, member, role = gossip_cluster["node1"], gossip_cluster["node2"], {"role": "store"}
     ask = partial(caller.ask_owner, "key", "echo", b"x", tags=role)
@@ -241,7 +229,6 @@ async def test_an_owner_and_its_handler_are_awaited_until_the_timeout(gossip_clu
     assert await patient == b"x"
 
 
-@pytest.mark.slow
 async def test_the_timeout_of_ask_owner_names_the_time_of_all_attempts(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     began = now()

@@ -18,6 +18,8 @@ from tests.support.virtual_time import in_virtual_time
 lazy from gossip.swim.exchange import Exchange
 lazy from gossip.wire.messages import Message
 
+pytestmark = pytest.mark.slow
+
 PACKAGE = str(Path(gossip.__file__).parent)
 
 
@@ -46,7 +48,6 @@ def test_r51_pings_over_tcp_that_nobody_answers_do_not_pile_up() -> None:
     assert most <= 3
 
 
-@pytest.mark.slow
 def test_sixty_nodes_of_one_address_join_at_once() -> None:
     async def work() -> tuple[list[int], int]:
         async with AsyncExitStack() as stack:
@@ -129,7 +130,6 @@ PACKETS: dict[str, Callable[[int], Message]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PACKETS)
 def test_r54_the_work_of_a_packet_does_not_grow_with_the_cluster(name: str) -> None:
     def work(size: int) -> int:
@@ -144,7 +144,6 @@ def test_r54_the_work_of_a_packet_does_not_grow_with_the_cluster(name: str) -> N
     assert work(1_500) <= work(30) * 1.2
 
 
-@pytest.mark.slow
 def test_r54_the_work_of_a_timeout_does_not_grow_with_the_cluster() -> None:
     def work(size: int) -> float:
         rig = rig_of(size)

@@ -12,6 +12,8 @@ from simulations.campaign.checkers.brief import BriefStatesSuffice
 from simulations.world.watch import Watch
 from tests.support.event_pools import EventPool, payloads
 
+pytestmark = pytest.mark.slow
+
 
 def idle_bytes(pool, seconds):
     before = pool.bytes_sent
@@ -33,7 +35,6 @@ def states(monkeypatch):
     return sent
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("days", "newcomers"), [(0, 0), (0, 2), (4, 0), (10, 2)])
 def test_an_idle_pool_with_a_full_ring_sends_less_than_a_tenth(days, newcomers, monkeypatch):
     pool = EventPool()
@@ -53,7 +54,6 @@ def test_an_idle_pool_with_a_full_ring_sends_less_than_a_tenth(days, newcomers, 
     assert brief < idle_bytes(pool, 60) / 10
 
 
-@pytest.mark.slow
 def test_only_periodic_exchanges_are_brief_and_unnumbered_events_always_travel(states):
     pool = EventPool(push_pull_interval=2.0)
     one, other, plain = pool.members(3, plain=1)
@@ -125,7 +125,7 @@ def take_random_step(pool, dice, number):
     dice.choice(steps)()
 
 
-@pytest.mark.slow
+@pytest.mark.search(seed=[0])
 @pytest.mark.parametrize("seed", range(4))
 def test_e14_no_brief_state_withholds_an_event_while_days_pass(seed, states):
     dice, watch = random.Random(seed), Watch([BriefStatesSuffice])

@@ -28,6 +28,8 @@ lazy from gossip.wire.messages import Message
 lazy from gossip.wire.serf import SerfMessage
 lazy from simulations.world.chains import Depths
 
+pytestmark = pytest.mark.slow
+
 DEEPEST = 8
 CALLS = 3 * 8 * 8
 """Each member's first two calls to each other one, and one for its news."""
@@ -126,7 +128,6 @@ def chains() -> dict[str, tuple[int, int, int, int]]:
     return results
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", HOSTILE)
 def test_r56_no_message_sets_off_an_endless_chain(
     name: str, chains: dict[str, tuple[int, int, int, int]]
@@ -167,7 +168,6 @@ ANSWERED = [
 ]  # fmt: skip
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", ANSWERED)
 def test_s14_answers_to_a_stranger_are_not_much_larger_than_its_question(name: str) -> None:
     pool = Pool(seed=2)
@@ -183,7 +183,6 @@ def test_s14_answers_to_a_stranger_are_not_much_larger_than_its_question(name: s
     assert sum(len(data) for data, _ in answers) <= 3 * len(question)
 
 
-@pytest.mark.slow
 def test_s14_probes_that_begin_when_a_late_ack_comes_are_no_chain(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

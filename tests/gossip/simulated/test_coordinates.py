@@ -11,6 +11,8 @@ import pytest
 from gossip.serf.coordinates import distance
 from tests.support.pools import Host, Pool
 
+pytestmark = pytest.mark.slow
+
 HOP = 0.0005
 
 
@@ -48,7 +50,6 @@ def coordinates(host: Host) -> Any:
     return host.node.coordinates.all()
 
 
-@pytest.mark.slow
 def test_estimates_approach_the_round_trips_of_the_network() -> None:
     pool = WidePool(3, between_cities)
     hosts = pool.joined(12)
@@ -68,7 +69,6 @@ def test_estimates_approach_the_round_trips_of_the_network() -> None:
     assert max(near) < 0.008, "the same city is nearer than any other"
 
 
-@pytest.mark.slow
 def test_estimates_follow_when_the_network_changes() -> None:
     slow = 1.0
     pool = WidePool(5, lambda a, b: slow * between_cities(a, b))
@@ -83,7 +83,6 @@ def test_estimates_follow_when_the_network_changes() -> None:
     assert median(errors(pool, hosts)) < 0.15
 
 
-@pytest.mark.slow
 def test_r33_one_member_that_lies_does_not_spoil_the_others() -> None:
     pool = WidePool(7, between_cities)
     hosts = pool.joined(12)

@@ -14,11 +14,12 @@ from gossip.wire.receipt import ReceiptQuestion
 from tests.support.machines import machines
 from tests.support.rigs import NodeRig, address_of
 
+pytestmark = pytest.mark.slow
+
 WORKERS = Workers(range(17950, 17982))
 
 
 @pytest.mark.virtual_time
-@pytest.mark.sampled
 @pytest.mark.parametrize("spread", [1, 0.1, 3])
 async def test_runs_that_start_within_moments_are_all_complete(spread):
     dice, ran = Random(spread), []
@@ -74,7 +75,6 @@ def test_a_worker_that_has_left_does_not_answer_a_stranger():
 
 
 @pytest.mark.virtual_time
-@pytest.mark.slow
 @pytest.mark.parametrize(("stall", "waits"), [(2.5, 1.5), (60, 5)])
 async def test_runs_that_meet_each_other_first_wait_for_a_slow_seed(stall, waits):
     async def install(_event):
@@ -94,7 +94,6 @@ async def test_runs_that_meet_each_other_first_wait_for_a_slow_seed(stall, waits
 
 
 @pytest.mark.virtual_time
-@pytest.mark.slow
 async def test_the_wait_for_a_slow_seed_neither_reorders_nor_loses_an_event():
     ran = []
 
@@ -115,7 +114,6 @@ async def test_the_wait_for_a_slow_seed_neither_reorders_nor_loses_an_event():
 
 
 @pytest.mark.virtual_time
-@pytest.mark.slow
 async def test_runs_that_meet_each_other_first_skip_earlier_events_without_a_warning(caplog):
     caplog.set_level(logging.INFO)
     async with machines() as pool:

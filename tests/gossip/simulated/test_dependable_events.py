@@ -12,10 +12,11 @@ from simulations.world.disk import Disk
 from simulations.world.network import Rejection
 from tests.support.event_pools import EventPool, missed, numbers, payloads
 
+pytestmark = pytest.mark.slow
+
 # Absences
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("how", "count"), [("leave", 10), ("kill", 2000)])
 def test_a_restarted_member_gets_the_events_of_its_downtime(how: str, count: int) -> None:
     pool = EventPool()
@@ -32,7 +33,6 @@ def test_a_restarted_member_gets_the_events_of_its_downtime(how: str, count: int
     assert numbers(back, sender) == list(range(5, 5 + count))
 
 
-@pytest.mark.slow
 def test_a_paused_member_catches_up() -> None:
     pool = EventPool()
     sender, _, paused = pool.members(3)
@@ -44,7 +44,6 @@ def test_a_paused_member_catches_up() -> None:
     assert numbers(paused, sender) == list(range(2000))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("counts", [(2000, 0), (2000, 10), (700, 700)])
 def test_both_sides_of_a_partition_get_the_events_of_the_other(counts: tuple[int, int]) -> None:
     pool = EventPool()
@@ -62,7 +61,6 @@ def test_both_sides_of_a_partition_get_the_events_of_the_other(counts: tuple[int
         assert [numbers(host, one), numbers(host, other)] == [list(range(n)) for n in counts]
 
 
-@pytest.mark.slow
 def test_under_loss_events_arrive_once_and_in_order() -> None:
     pool = EventPool()
     hosts = pool.members(6)
@@ -79,7 +77,6 @@ def test_under_loss_events_arrive_once_and_in_order() -> None:
 # Senders
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_joined", [False, True])
 def test_events_fired_around_the_first_join_reach_a_pool_that_is_ahead(has_joined: bool) -> None:
     pool = EventPool()
@@ -111,7 +108,6 @@ def test_an_event_that_never_left_its_killed_sender_arrives_after_the_restart() 
     assert [numbers(host, sender) for host in (back, *others)] == [[], [0], [0]]
 
 
-@pytest.mark.slow
 def test_events_that_died_with_their_sender_are_told_before_the_later_ones() -> None:
     pool = EventPool()
     sender, *others = pool.members(4)
@@ -140,7 +136,6 @@ def test_equal_events_of_two_members_at_one_time_are_both_delivered() -> None:
     assert [len(payloads(host)) for host in hosts] == [2, 2, 2]
 
 
-@pytest.mark.slow
 def test_a_false_number_does_not_silence_the_sender() -> None:
     pool = EventPool()
     sender, *others = hosts = pool.members(4)
@@ -183,7 +178,6 @@ def test_events_that_fit_a_packet_only_without_their_stamp_keep_their_order() ->
 # Pulls
 
 
-@pytest.mark.slow
 def test_with_tcp_blocked_a_hole_is_given_up_after_a_minute() -> None:
     pool = EventPool()
     sender, _, blocked = pool.members(3)
@@ -236,7 +230,6 @@ def test_an_answer_does_not_speak_for_events_fired_while_it_travelled() -> None:
     assert (missed(slow), numbers(slow, sender)) == ([], [0, 1, 2, 3])
 
 
-@pytest.mark.slow
 def test_members_that_are_answered_busy_get_their_events_later() -> None:
     pool = EventPool(event_buffer=32)
     sender, *others = pool.members(MAX_SENDING + 4)
@@ -253,7 +246,6 @@ def test_members_that_are_answered_busy_get_their_events_later() -> None:
     assert all(numbers(host, sender) == list(range(200)) and not missed(host) for host in others)
 
 
-@pytest.mark.slow
 def test_e6_an_idle_pool_has_no_pulls_and_as_many_packets_as_one_without_the_protocol() -> None:
     def idle_minute(plain: int) -> tuple[int, int]:
         pool = EventPool()
@@ -267,7 +259,6 @@ def test_e6_an_idle_pool_has_no_pulls_and_as_many_packets_as_one_without_the_pro
     assert idle_minute(plain=0) == idle_minute(plain=8) == (8 * 60 * 2, 0)
 
 
-@pytest.mark.slow
 def test_a_member_without_room_for_the_mark_warns_and_still_pulls() -> None:
     tags = {"x": "y" * 400}
     tags["x"] += "y" * (META_MAX - len(encode_own_tags(tags, marked=False)))
@@ -290,7 +281,6 @@ def test_a_member_without_room_for_the_mark_warns_and_still_pulls() -> None:
 # Newcomers
 
 
-@pytest.mark.slow
 def test_a_newcomer_that_joined_through_a_plain_member_is_told_of_later_misses() -> None:
     pool = EventPool(2, event_retention=5.0, event_buffer=8, push_pull_interval=3600.0)
     sender, plain = pool.members(2, plain=1)

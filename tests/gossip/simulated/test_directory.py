@@ -11,7 +11,7 @@ import pytest
 
 from gossip import Cluster, Config, ConfigError
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1, seed=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1, seed=1)]
 
 OLD, NEW = b"o" * 16, b"n" * 16
 
@@ -49,7 +49,6 @@ def machines(gossip_cluster, tmp_path):
     return Machines(gossip_cluster, tmp_path)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"label": "other"}, {"keys": (NEW,)}])
 async def test_a_moved_member_brings_nothing_until_it_is_adopted(machines, tmp_path, settings):
     await (await machines.deployed()).close()
@@ -76,7 +75,6 @@ async def test_new_seeds_set_only_the_retained_events_aside(machines, tmp_path):
     assert not a.set_aside_events()
 
 
-@pytest.mark.slow
 async def test_a_member_that_brought_no_event_may_retain_one_before_it_joins(machines):
     await (await machines.start("a")).close()
     a = await machines.deployed()
@@ -84,7 +82,6 @@ async def test_a_member_that_brought_no_event_may_retain_one_before_it_joins(mac
     assert await a.retained()
 
 
-@pytest.mark.slow
 async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_path):
     seed = await machines.start("b", keys=(OLD,))
     a = await machines.deployed(seed=seed, keys=(OLD,))
@@ -102,7 +99,6 @@ async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_p
         assert secret not in record
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("content", [None, b"", b"damaged\n"])
 async def test_files_without_a_record_are_taken_as_they_are(machines, tmp_path, content):
     await (await machines.deployed()).close()
@@ -114,7 +110,6 @@ async def test_files_without_a_record_are_taken_as_they_are(machines, tmp_path, 
     assert b"other" in record.read_bytes()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "broken", ["gossip.system.record_file.write_private", "pathlib.Path.rename"]
 )
@@ -132,7 +127,6 @@ async def test_the_next_start_completes_a_move_on_a_full_disk(machines, monkeypa
     assert machines.ran == ["a v1"]
 
 
-@pytest.mark.slow
 async def test_the_files_of_a_running_member_are_left_alone(machines, tmp_path):
     await machines.deployed()
     with pytest.raises(ConfigError, match="another node uses it"):
@@ -149,7 +143,6 @@ async def test_files_of_the_first_format_open(machines, tmp_path, caplog, key):
     assert ("starts as a newcomer" in caplog.text) == (key == NEW)
 
 
-@pytest.mark.slow
 async def test_a_clone_with_its_own_name_and_key_stays_out(machines, tmp_path):
     a = await machines.deployed(keys=(OLD,))
     shutil.copytree(tmp_path / "a", tmp_path / "clone")
@@ -158,7 +151,6 @@ async def test_a_clone_with_its_own_name_and_key_stays_out(machines, tmp_path):
     assert [event.payload for event in clone.set_aside_events()] == [b"v1"]
 
 
-@pytest.mark.slow
 async def test_an_emptied_record_is_named(machines, tmp_path, caplog):
     await (await machines.deployed()).close()
     (tmp_path / "a/event_log.owner").write_bytes(b"")
@@ -214,7 +206,6 @@ def jobs(gossip_cluster, tmp_path):
     return Jobs(gossip_cluster, tmp_path)
 
 
-@pytest.mark.slow
 async def test_a_backlog_that_is_set_aside_is_reported_once(jobs):
     a = await jobs.start("a", keys=(OLD,))
     b = await jobs.start("b", "a", keys=(OLD,), seconds=3)
@@ -227,14 +218,12 @@ async def test_a_backlog_that_is_set_aside_is_reported_once(jobs):
         assert jobs.ran["b"] == ["1", "missed"]
 
 
-@pytest.mark.slow
 async def test_a_member_that_returns_with_only_the_new_key_is_told(jobs):
     await jobs.miss_a_rotation()
     await jobs.start("b", "a", keys=(NEW,))
     assert jobs.ran["b"] == ["missed"]
 
 
-@pytest.mark.slow
 async def test_a_member_that_returns_with_both_keys_loses_nothing(jobs):
     a = await jobs.miss_a_rotation()
     b = await jobs.start("b", "a", keys=(NEW, OLD))
@@ -244,7 +233,6 @@ async def test_a_member_that_returns_with_both_keys_loses_nothing(jobs):
     assert jobs.ran["b"] == ["1"]
 
 
-@pytest.mark.slow
 async def test_a_copy_is_told_of_no_loss(jobs):
     await stop(await jobs.start("a", keys=(OLD,), keyring=True))
     await jobs.start("a", name="copy", keys=(NEW,), keyring=True)

@@ -10,7 +10,7 @@ from gossip.serf.status.failures import SharedFailures
 from simulations.replay.replay import Replay
 from tests.support.machines import machines, slow_disks, until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 WORKERS = Workers(range(7950, 7954))
 
 
@@ -54,7 +54,6 @@ either_outcome = pytest.mark.parametrize(
 )
 
 
-@pytest.mark.sampled
 @either_outcome
 @pytest.mark.parametrize("workers", [None, WORKERS], ids=["member", "worker"])
 @pytest.mark.parametrize("stall", [MAX_WAIT + 0.5, 0])
@@ -65,7 +64,6 @@ async def test_a_leaver_has_its_outcome_although_retain_waits(pool, fails, resul
     assert await deliver(pool, retain=True) == result
 
 
-@pytest.mark.slow
 @either_outcome
 async def test_so_has_one_that_ends_without_a_delay(pool, fails, result):
     settings = {"leave_propagate_delay": 0}
@@ -75,7 +73,6 @@ async def test_so_has_one_that_ends_without_a_delay(pool, fails, result):
     assert await deliver(pool, retain=True) == result
 
 
-@pytest.mark.slow
 @either_outcome
 async def test_so_has_one_whose_handler_outlasts_the_wait(pool, fails, result):
     await start_three(pool, leaving(pool, fails=fails, runs=4))
@@ -84,7 +81,6 @@ async def test_so_has_one_whose_handler_outlasts_the_wait(pool, fails, result):
     assert await deliver(pool, retain=True) == result
 
 
-@pytest.mark.slow
 @either_outcome
 async def test_so_has_one_that_leaves_while_the_senders_disk_writes(pool, tmp_path, fails, result):
     await start_three(pool, leaving(pool, fails=fails), sender={"event_log": tmp_path / "log"})
@@ -93,7 +89,6 @@ async def test_so_has_one_that_leaves_while_the_senders_disk_writes(pool, tmp_pa
         assert await deliver(pool) == result
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("fails", "state"), [(True, "failed"), (False, "handled")])
 async def test_so_has_one_while_a_newcomer_fetches_old_failures(pool, monkeypatch, fails, state):
     seed = await pool.start("seed")
@@ -108,7 +103,6 @@ async def test_so_has_one_while_a_newcomer_fetches_old_failures(pool, monkeypatc
     assert await deliver(pool) == (False, state)
 
 
-@pytest.mark.slow
 async def test_a_leaver_that_is_killed_in_its_handler_is_left(pool):
     await start_three(pool, leaving(pool, fails=False, runs=60))
     pool.machine("slow").pause(MAX_WAIT)
@@ -119,7 +113,6 @@ async def test_a_leaver_that_is_killed_in_its_handler_is_left(pool):
     assert await delivery == (False, "left")
 
 
-@pytest.mark.slow
 async def test_the_timeout_still_counts_from_the_end_of_the_wait(pool):
     await start_three(pool, leaving(pool, fails=False, runs=4))
     pool.machine("slow").pause(MAX_WAIT)
@@ -130,7 +123,6 @@ async def test_the_timeout_still_counts_from_the_end_of_the_wait(pool):
 # Who stays omitted
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seconds", [0.005, 0.5, 10])
 async def test_a_member_that_had_begun_to_leave_is_omitted(pool, seconds):
     await start_three(pool, None)
@@ -141,7 +133,6 @@ async def test_a_member_that_had_begun_to_leave_is_omitted(pool, seconds):
     assert await deliver(pool, retain=True) == (True, None)
 
 
-@pytest.mark.slow
 async def test_a_member_that_leaves_while_a_large_event_waits_for_its_turn_is_omitted(pool):
     await start_three(pool, None, sender={"settings": {"event_log_size": 4 << 20}})
     await pool.call("sender", "fire", "first", bytes(1 << 20), large=True)
@@ -152,7 +143,6 @@ async def test_a_member_that_leaves_while_a_large_event_waits_for_its_turn_is_om
     assert await delivery == (True, None)
 
 
-@pytest.mark.slow
 async def test_a_worker_that_leaves_without_beginning_is_omitted(pool):
     await start_three(pool, leaving(pool, fails=False, runs=3), workers=WORKERS)
     pool.machine("slow").pause(MAX_WAIT)
@@ -180,7 +170,6 @@ async def test_a_cancelled_delivery_asks_no_further(pool):
     assert not tallies
 
 
-@pytest.mark.slow
 async def test_asking_a_leaver_takes_no_slot_from_another_delivery(pool, monkeypatch):
     monkeypatch.setattr("gossip.serf.event_log.receipts.MAX_TALLIES", 2)
     await start_three(pool, leaving(pool, fails=False, runs=4))
@@ -193,7 +182,6 @@ async def test_asking_a_leaver_takes_no_slot_from_another_delivery(pool, monkeyp
     assert await first == (True, "handled")
 
 
-@pytest.mark.slow
 async def test_the_senders_flight_record_replays_exactly(pool):
     sender = {"settings": {"record_size": 1 << 20}}
     await start_three(pool, leaving(pool, fails=True), sender=sender)

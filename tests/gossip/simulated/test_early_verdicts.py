@@ -12,6 +12,8 @@ from simulations.world.network import Rejection
 from tests.support.pools import Pool
 from tests.support.seeds import SHIFT
 
+pytestmark = pytest.mark.slow
+
 
 def deaths(count, **case):
     case = {"deaths": 1, "dies": "process", "loss": 0, "detector": "current", "nodes": 10} | case
@@ -22,7 +24,6 @@ def announcements(pool):
     return [event for host in pool.running() for event in host.told(MemberFailed)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "loss", "bound"), [(10, 0, 3), (30, 0, 3), (10, 0.1, 3.8)])
 def test_a_killed_process_is_announced_early_and_everywhere_at_once(nodes, loss, bound):
     runs = deaths(30, nodes=nodes, loss=loss)
@@ -34,7 +35,6 @@ def test_a_killed_process_is_announced_early_and_everywhere_at_once(nodes, loss,
     assert loss or (median if SHIFT else max)(run["all"] - run["first"] for run in runs) < 0.1
 
 
-@pytest.mark.slow
 def test_a_dead_machine_takes_the_same_time_and_traffic_as_without_examinations():
     assert deaths(5, dies="machine") == deaths(5, dies="machine", detector="baseline")
 
@@ -46,7 +46,6 @@ def test_the_wan_profile_waits_for_its_longer_grace():
     assert pool.run_until(lambda: len(announcements(pool)) == 5, 30) > 15
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0, 0.1])
 def test_a_restart_within_the_grace_is_not_announced_at_any_phase(loss):
     pool = Pool()
@@ -64,7 +63,6 @@ def test_a_restart_within_the_grace_is_not_announced_at_any_phase(loss):
     assert not announcements(pool)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("down", [2.2, 2.5, 2.8, 3.1, 4])
 def test_a_longer_restart_is_not_announced_once_it_is_over(down):
     pool = Pool()
@@ -78,7 +76,6 @@ def test_a_longer_restart_is_not_announced_once_it_is_over(down):
     assert all(map(pool.sees_all_alive, pool.running()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", adversaries.ADVERSARIES)
 def test_only_a_single_closed_port_leads_to_an_early_verdict(name, monkeypatch):
     monkeypatch.setattr(troubles, "LONG", 5)
@@ -89,7 +86,6 @@ def test_only_a_single_closed_port_leads_to_an_early_verdict(name, monkeypatch):
     assert bool(adversaries.run(case, 1)["early"]) is adversary.like_a_crash
 
 
-@pytest.mark.slow
 def test_the_back_off_spares_members_in_a_long_cut():
     def buried(detector):
         case = {"adversary": adversaries.HALF, "amount": 8, "detector": detector}
@@ -99,7 +95,6 @@ def test_the_back_off_spares_members_in_a_long_cut():
     assert buried("current") < 0.8 * buried("without back-off")
 
 
-@pytest.mark.slow
 def test_a_dead_machine_raises_no_health_score():
     pool = Pool()
     victim, *others = pool.joined(10)
@@ -119,7 +114,6 @@ def stories(pool):
     return " ".join(tell(c).text for host in pool.running() for c in host.node.journal.since())
 
 
-@pytest.mark.slow
 def test_the_journal_explains_an_early_verdict():
     pool = Pool()
     pool.kill(pool.joined(10)[0])

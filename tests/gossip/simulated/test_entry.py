@@ -102,7 +102,6 @@ def warnings(caplog):
 # Whoever dials
 
 
-@pytest.mark.quick
 async def test_a_newcomer_that_a_member_dials_skips_the_past(site):
     await site.pool_with_a_past()
     await site.start("n")

@@ -8,6 +8,8 @@ from gossip.wire.user_event import Stamp, stamped
 from simulations.world.network import Rejection
 from tests.support.event_pools import EventPool, Host, missed, numbers, payloads
 
+pytestmark = pytest.mark.slow
+
 DAY = 24 * 3600.0
 HOURLY = {
     f"{task}_interval": 3600.0 for task in ("probe", "gossip", "push_pull", "reap", "reconnect")
@@ -15,7 +17,6 @@ HOURLY = {
 """Settings with which a quiet week takes few steps."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["leave", "kill"])
 def test_an_upgrade_within_the_retention_repeats_no_event_and_loses_none(how: str) -> None:
     pool = EventPool()
@@ -51,7 +52,6 @@ def test_an_event_that_came_stripped_is_not_delivered_again_with_its_stamp() -> 
     assert again.node.event_log.heads.digest == pool[sender.name].node.event_log.heads.digest
 
 
-@pytest.mark.slow
 def test_a_lost_log_tail_is_fetched_again_and_its_cursors_give_a_gap() -> None:
     pool = EventPool()
     sender, _, victim = pool.members(3)
@@ -91,7 +91,6 @@ def test_a_sender_that_lost_its_log_tail_is_still_heard() -> None:
     assert numbers(other, sender) == list(range(8))
 
 
-@pytest.mark.slow
 def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -109,7 +108,6 @@ def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     assert numbers(sender, sender) == list(range(6))
 
 
-@pytest.mark.slow
 def test_a_member_that_was_down_for_seven_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -124,7 +122,6 @@ def test_a_member_that_was_down_for_seven_days_brings_no_old_event_back() -> Non
     assert (numbers(other, sender), missed(other), payloads(back)) == (list(range(5)), [], [])
 
 
-@pytest.mark.slow
 def test_a_member_that_was_paused_for_seven_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -153,7 +150,6 @@ def hear_of_runs(pool: EventPool, host: Host, count: int) -> None:
     pool.drain(host)
 
 
-@pytest.mark.slow
 def test_twenty_thousand_runs_stay_within_the_bounds_and_bring_no_old_event_back() -> None:
     pool = EventPool()
     busy, away = pool.members(2)

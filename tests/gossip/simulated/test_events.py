@@ -10,6 +10,8 @@ from gossip.wire.messages import UserMessage
 from gossip.wire.serf import UserEvent as Message
 from tests.support.pools import Host, Pool
 
+pytestmark = pytest.mark.slow
+
 
 def quiet_pool(size: int, seed: int, **settings: float) -> tuple[Pool, list[Host]]:
     """A pool whose startup broadcasts have finished."""
@@ -27,7 +29,6 @@ def everywhere(pool: Pool, payload: bytes) -> bool:
     return all(payload in payloads(host) for host in pool.running())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("size", "within"), [(2, 0.01), (3, 0.01), (10, 0.05), (30, 0.1)])
 def test_g15_an_event_is_everywhere_at_once(size: int, within: float) -> None:
     pool, hosts = quiet_pool(size, 1)
@@ -41,7 +42,6 @@ def test_g15_an_event_is_everywhere_at_once(size: int, within: float) -> None:
     assert all(len(payloads(host)) == 10 for host in hosts)  # S10
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.2])
 def test_l4_g15_all_events_reach_all_of_thirty_nodes(loss: float) -> None:
     pool, hosts = quiet_pool(30, 2)
@@ -57,7 +57,6 @@ def test_l4_g15_all_events_reach_all_of_thirty_nodes(loss: float) -> None:
         assert Counter(payloads(host)) == Counter(b"%d" % number for number in range(40))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [5, 10, 30])
 def test_an_event_costs_no_more_packets_than_memberlist_would_send(size: int) -> None:
     pool, hosts = quiet_pool(size, 3)
@@ -72,7 +71,6 @@ def test_an_event_costs_no_more_packets_than_memberlist_would_send(size: int) ->
         assert copies <= budget
 
 
-@pytest.mark.slow
 def test_s11_events_of_one_node_arrive_with_rising_times() -> None:
     pool, hosts = quiet_pool(8, 4)
 
@@ -84,7 +82,6 @@ def test_s11_events_of_one_node_arrive_with_rising_times() -> None:
         assert sorted(event.ltime for event in host.told(UserEvent)) == times
 
 
-@pytest.mark.slow
 def test_events_fired_at_the_same_moment_by_all_reach_all() -> None:
     pool, hosts = quiet_pool(20, 5)
 
@@ -96,7 +93,6 @@ def test_events_fired_at_the_same_moment_by_all_reach_all() -> None:
         assert sorted(payloads(host)) == sorted(h.name.encode() for h in hosts)
 
 
-@pytest.mark.slow
 def test_a_paced_burst_of_a_thousand_events_arrives_whole() -> None:
     pool, hosts = quiet_pool(10, 6)
 
@@ -119,7 +115,6 @@ def test_l4_an_event_that_gossip_cannot_carry_arrives_by_push_pull() -> None:
     assert took <= 40
 
 
-@pytest.mark.slow
 def test_r37_a_newcomer_does_not_see_events_from_before_it_joined_unless_it_asks() -> None:
     pool, hosts = quiet_pool(5, 8)
     pool.fire(hosts[0], "old")
@@ -136,7 +131,6 @@ def test_r37_a_newcomer_does_not_see_events_from_before_it_joined_unless_it_asks
     assert [event.name for event in calm.told(UserEvent)] == ["new"]
 
 
-@pytest.mark.slow
 def test_r43_one_poisoned_peer_does_not_stop_the_events_of_the_others() -> None:
     pool, hosts = quiet_pool(8, 9)
     dice = random.Random(9)

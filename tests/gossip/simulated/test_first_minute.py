@@ -17,6 +17,8 @@ from simulations.world.network import Rejection
 from tests.gossip.simulated.test_late_network import FOUNDERS, Story
 from tests.support.seeds import SHIFT
 
+pytestmark = pytest.mark.slow
+
 WAYS = ("seed", "retry_join", "dialed", "snapshot", "lost disk")
 PATHS = ("open", "narrow", "narrow", "late", "UDP alone", "TCP alone")
 STALLS = ("", "", "", "n", "a", "abcn")
@@ -250,7 +252,6 @@ class FirstMinute(Story):
         return ""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_each_event_since_the_member_was_listed_arrives_once_or_is_accounted_for(seed):
     story = FirstMinute(seed)

@@ -5,6 +5,8 @@ import pytest
 from gossip.events import MemberStatus
 from tests.gossip.simulated.test_silence import announced, pool
 
+pytestmark = pytest.mark.slow
+
 GRACE = 120.0
 
 
@@ -17,7 +19,6 @@ def counts_as_away(hosts, name):
     return [host.name for host in hosts if host.node.failures.table.get(name).departed]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("prune", [False, True])
 @pytest.mark.parametrize("silent_for", [15, 0])
 @pytest.mark.parametrize("size", [3, 2, 12])
@@ -55,7 +56,6 @@ def test_the_timings_of_a_wan_pool_apply():
     assert world.run_until(lambda: statuses(others, "c") == {None}, 90) > 30
 
 
-@pytest.mark.slow
 def test_a_member_that_believes_the_verdict_late_counts_it_as_removed_too():
     world, (*others, silent) = pool("abcd", silence_grace=GRACE)
     world.kill(silent, machine=True)
@@ -86,7 +86,6 @@ def test_repeated_requests_add_no_timers_and_keep_a_prune():
     assert forcing.node.member_clock.time == clock
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_a_running_member_refutes_and_keeps_its_grace(is_cut_off):
     world, (*others, running) = pool("abc", silence_grace=GRACE)

@@ -7,7 +7,7 @@ import pytest
 
 from tests.gossip.simulated.test_argument_warnings import Object, asynchronous, plain
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 
 def passed_on(function):
@@ -96,7 +96,6 @@ async def receipt_of(cluster, handler):
     return receipts.members["node1"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "handler",
     [
@@ -117,7 +116,6 @@ async def test_a_handler_whose_body_never_ran_has_failed(gossip_cluster, caplog,
     assert "the handler contains yield, so its body did not run" in caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "handler",
     [

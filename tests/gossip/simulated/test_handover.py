@@ -16,7 +16,7 @@ from simulations.replay.replay import Replay
 from tests.gossip.short_lives.play import drop_connections
 from tests.support.seeds import SHIFT
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 LARGE = bytes(20_000)
 AT_ONCE = 0.05
@@ -94,7 +94,6 @@ def pool(gossip_cluster, caplog):
 # The events arrive
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("loses_udp", [False, True], ids=["udp", "no udp"])
 @pytest.mark.parametrize("leaves", [False, True], ids=["stops", "leaves"])
 @pytest.mark.parametrize(
@@ -118,7 +117,6 @@ async def test_all_members_get_the_last_events_at_once(pool, payloads, leaves, l
     assert seconds < 0.3 + leaves * job.config.leave_propagate_delay
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loses_udp", [False, True], ids=["udp", "no udp"])
 async def test_the_members_get_it_at_once_beside_many_that_have_just_died(pool, loses_udp):
     standing = await pool.stand()
@@ -138,7 +136,6 @@ async def test_the_members_get_it_at_once_beside_many_that_have_just_died(pool, 
     assert [pool.got[name] for name in standing] == [["done"]] * 3
 
 
-@pytest.mark.slow
 async def test_the_members_get_it_at_once_beside_many_whose_death_nobody_has_noticed(pool):
     standing = await pool.stand(6)
     dead = [f"dead-{number}" for number in range(24)]
@@ -155,7 +152,6 @@ async def test_the_members_get_it_at_once_beside_many_whose_death_nobody_has_not
     assert [pool.got[name] for name in standing] == [["done"]] * 6
 
 
-@pytest.mark.slow
 async def test_the_peer_gossips_what_it_took(pool):
     standing = await pool.stand(12)
     job = await pool.start("job")
@@ -168,7 +164,6 @@ async def test_the_peer_gossips_what_it_took(pool):
     assert [pool.got[name] for name in standing] == [["done"]] * 12
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["closed", "silent"])
 async def test_another_peer_takes_over_from_a_seed_that_is_gone(pool, fault):
     await pool.stand()
@@ -187,7 +182,6 @@ async def test_another_peer_takes_over_from_a_seed_that_is_gone(pool, fault):
     assert seconds < (AT_ONCE if fault == "closed" else 0.3)
 
 
-@pytest.mark.slow
 async def test_two_jobs_do_not_confirm_each_other(pool):
     await pool.stand(1)
     jobs = [await pool.start(name) for name in ("job-1", "job-2")]
@@ -204,7 +198,6 @@ async def test_two_jobs_do_not_confirm_each_other(pool):
     assert (sorted(pool.got["web-0"]), pool.reports()) == (["job-1", "job-2"], [])
 
 
-@pytest.mark.slow
 async def test_a_fresh_event_goes_to_the_seed_although_a_younger_member_has_it(pool):
     await pool.stand(1)
     await pool.start("other")
@@ -222,7 +215,6 @@ async def test_a_fresh_event_goes_to_the_seed_although_a_younger_member_has_it(p
     assert pool.got["web-0"] == ["done"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_receipt_confirms_where_tcp_is_dropped(pool, leaves):
     await pool.stand()
@@ -236,7 +228,6 @@ async def test_a_receipt_confirms_where_tcp_is_dropped(pool, leaves):
     assert seconds < ROUND + AT_ONCE + leaves * job.config.leave_propagate_delay
 
 
-@pytest.mark.slow
 async def test_a_leave_is_announced_at_once_and_the_member_stays_left(pool):
     await pool.stand(1)
     job = await pool.start("job")
@@ -255,7 +246,6 @@ async def test_a_leave_is_announced_at_once_and_the_member_stays_left(pool):
     assert pool.members["web-0"].member("job").status is MemberStatus.LEFT
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("moment", [0.05, 0.15, 0.25, 0.35])
 async def test_a_close_during_the_join_is_never_seen_as_a_failure(pool, moment):
     await pool.stand(1)
@@ -277,7 +267,6 @@ async def test_a_close_during_the_join_is_never_seen_as_a_failure(pool, moment):
 # A right program pays nothing
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("call", ["none", "deliver", "fire long ago"])
 async def test_a_member_without_unconfirmed_events_neither_waits_nor_warns(pool, call):
     await pool.stand()
@@ -301,7 +290,6 @@ async def test_a_pool_of_one_neither_waits_nor_warns(pool):
     assert pool.reports() == pool.reports(logging.INFO) == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("leaves", [False, True], ids=["stops", "leaves"])
 @pytest.mark.parametrize("order", ["together", "one by one"])
 async def test_a_pool_that_ends_is_quick_and_does_not_warn(pool, order, leaves):
@@ -321,7 +309,6 @@ async def test_a_pool_that_ends_is_quick_and_does_not_warn(pool, order, leaves):
     assert pool.reports() == []
 
 
-@pytest.mark.slow
 async def test_a_pool_that_ends_together_warns_of_a_large_event_that_nobody_has_pulled(pool):
     standing = await pool.stand(2)
 
@@ -332,7 +319,6 @@ async def test_a_pool_that_ends_together_warns_of_a_large_event_that_nobody_has_
     assert seconds < AT_ONCE
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("later", [10, 600])
 async def test_a_peer_that_took_the_gossip_and_ended_causes_no_warning_later(pool, later):
     await pool.stand(1)
@@ -348,7 +334,6 @@ async def test_a_peer_that_took_the_gossip_and_ended_causes_no_warning_later(poo
     assert pool.reports(logging.INFO) == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 async def test_an_event_from_before_all_other_members_came_is_owed_to_nobody(pool):
     first = await pool.start("first")
     await first.fire("done")
@@ -359,7 +344,6 @@ async def test_an_event_from_before_all_other_members_came_is_owed_to_nobody(poo
     assert (pool.got["web-0"], pool.reports(), pool.reports(logging.INFO)) == ([], [], [])
 
 
-@pytest.mark.slow
 async def test_a_visitor_that_came_after_the_fire_and_has_ended_causes_no_warning(pool):
     first = await pool.start("first")
     await first.fire("done", LARGE, large=True)
@@ -375,7 +359,6 @@ async def test_a_visitor_that_came_after_the_fire_and_has_ended_causes_no_warnin
 # Or the program is told
 
 
-@pytest.mark.slow
 async def test_a_peer_that_restarts_unnoticed_and_skips_an_event_does_not_confirm_it(pool):
     job = await pool.start("job", suspicion_mult=30)
     await pool.stand(2)
@@ -392,7 +375,6 @@ async def test_a_peer_that_restarts_unnoticed_and_skips_an_event_does_not_confir
     assert pool.reports() == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_bridge", [False, True], ids=["on our side", "between the sides"])
 async def test_a_newcomer_that_has_skipped_an_event_does_not_confirm_it(pool, is_bridge):
     job = await pool.start("job")
@@ -427,7 +409,6 @@ async def test_a_member_that_is_cut_off_warns_within_a_limit_of_five_seconds(poo
     assert pool.reports() == ['count=3 names="first,second one"']
 
 
-@pytest.mark.slow
 async def test_the_wait_ends_a_second_after_slow_handlers(pool):
     await pool.stand()
     job = await pool.start("job", leaves=True)
@@ -442,7 +423,6 @@ async def test_the_wait_ends_a_second_after_slow_handlers(pool):
     assert pool.reports() == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 async def test_a_member_whose_peers_had_all_failed_warns_without_a_wait(pool):
     await pool.stand(1)
     job = await pool.start("job")
@@ -456,7 +436,6 @@ async def test_a_member_whose_peers_had_all_failed_warns_without_a_wait(pool):
     assert pool.reports() == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 async def test_a_member_that_has_declared_its_silent_peers_dead_since_the_fire_warns(pool):
     await pool.stand(1)
     job = await pool.start("job")
@@ -483,7 +462,6 @@ async def test_a_member_whose_seed_is_down_warns(pool):
 # Other endings
 
 
-@pytest.mark.slow
 async def test_a_cancelled_close_ends_soon_and_warns_once(pool):
     await pool.stand()
     job = await pool.start("job")
@@ -500,7 +478,6 @@ async def test_a_cancelled_close_ends_soon_and_warns_once(pool):
     assert pool.reports() == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 async def test_a_fire_during_the_wait_is_refused(pool):
     await pool.stand()
     job = await pool.start("job")
@@ -529,7 +506,6 @@ async def fire_beside_a_newcomer(pool, *names, **newcomer):
     await asyncio.sleep(4)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("workers", [None, Workers(range(9000, 9002))], ids=["member", "worker"])
 async def test_a_close_does_not_wait_for_a_peer_that_has_skipped_the_event(pool, workers):
     await fire_beside_a_newcomer(pool, "done", workers=workers)
@@ -538,7 +514,6 @@ async def test_a_close_does_not_wait_for_a_peer_that_has_skipped_the_event(pool,
     assert pool.reports() == ["count=1 names=done"]
 
 
-@pytest.mark.slow
 async def test_a_peer_that_has_skipped_the_event_does_not_end_the_wait_for_an_older_one(pool):
     job = await pool.start("job", suspicion_mult=30)
     await pool.stand(1)
@@ -557,7 +532,6 @@ async def test_a_peer_that_has_skipped_the_event_does_not_end_the_wait_for_an_ol
     assert (pool.got["web-0"], pool.reports()) == (["done"], [])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "reports"),
     [
@@ -602,7 +576,6 @@ async def end_in_this_way(pool, name, fate):
         await observer.force_leave(name, prune=fate == "prune")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seconds", [45, 5, 400])
 @pytest.mark.parametrize("fate", ["leave", "crash", "force-leave", "prune", "return", "new tags"])
 async def test_a_late_close_delivers_its_event_and_changes_no_other_member(pool, fate, seconds):
@@ -625,7 +598,6 @@ async def test_a_late_close_delivers_its_event_and_changes_no_other_member(pool,
     assert (pool.got["web-0"], pool.reports(), took < AT_ONCE) == (["drained"], [], True)
 
 
-@pytest.mark.slow
 async def test_a_late_close_hands_over_a_force_leave(pool):
     observer = await pool.start("web-0")
     await pool.start("dead")
@@ -644,7 +616,6 @@ async def test_a_late_close_hands_over_a_force_leave(pool):
     assert observer.member("dead").status is MemberStatus.LEFT
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"anonymous": True}], ids=["plain", "anonymous"])
 async def test_the_flight_records_of_both_sides_replay_exactly(pool, options):
     await pool.start("web-0", record_size=1 << 20)

@@ -8,6 +8,8 @@ from simulations.world.disk import Disk
 from simulations.world.network import SlowLink
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 
 def parted(seed=1, *, serf="", seconds=90, **options):
     """Return a pool in which a has long been cut off from b, c and d. Only a join heals that."""
@@ -47,7 +49,6 @@ def test_an_event_follows_the_members_of_its_state(serf):
     assert (sorted(story(a)[:3]), story(a)[3:]) == (["b", "c", "d"], ["deploy"])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_an_event_follows_its_sender_on_a_lossy_wan(seed):
     world, (a, b, c, _) = parted(seed, profile=Config.wan, seconds=500)

@@ -5,6 +5,8 @@ import pytest
 from gossip.events import UserEvent
 from tests.support.event_pools import EventPool, missed, numbers
 
+pytestmark = pytest.mark.slow
+
 HIGH = [2**32 + 10, 2**47]
 
 
@@ -20,7 +22,6 @@ def old_pool(ltime):
     return pool, *hosts
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ltime", HIGH)
 def test_a_newcomer_gets_and_fires_events(ltime):
     pool, sender, _ = old_pool(ltime)
@@ -35,7 +36,6 @@ def test_a_newcomer_gets_and_fires_events(ltime):
     assert min(new.node.member_clock.time, new.node.query_clock.time) >= ltime
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("has_log", [True, False])
 @pytest.mark.parametrize("ltime", HIGH)
 def test_a_restarted_member_gets_new_events_and_no_repeat(ltime, has_log):

@@ -19,6 +19,8 @@ from gossip.wire.keyring import Keyring
 from tests.support.pools import Host, Pool
 lazy from gossip.events import Admit
 
+pytestmark = pytest.mark.slow
+
 ALIVE = MemberStatus.ALIVE
 
 
@@ -38,7 +40,6 @@ def test_two_nodes_see_each_other_after_one_join() -> None:
     assert [event.member.name for event in bob.told(MemberJoined)] == ["bob", "ann"]
 
 
-@pytest.mark.slow
 def test_g14_a_storm_of_sixty_joins_leaves_no_holes() -> None:
     pool = Pool(seed=2)
     hosts = pool.add_many(60)
@@ -70,7 +71,6 @@ def test_a_join_through_a_member_who_is_gone_fails_and_through_another_works() -
     assert cat.statuses() == {"cat": ALIVE, "bob": ALIVE}
 
 
-@pytest.mark.slow
 def test_new_tags_are_seen_everywhere() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(10)
@@ -87,7 +87,6 @@ def test_new_tags_are_seen_everywhere() -> None:
 # the same name again
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("wait", [0.0, 1.5, 3.0])
 def test_r25_a_process_restarted_with_new_tags_shows_them_everywhere_soon(wait: float) -> None:
     pool = Pool(seed=5)
@@ -108,7 +107,6 @@ def test_r25_a_process_restarted_with_new_tags_shows_them_everywhere_soon(wait: 
     assert whole(pool)
 
 
-@pytest.mark.slow
 def test_a_process_restarted_after_it_was_declared_failed_is_back_at_once() -> None:
     pool = Pool(seed=6)
     hosts = pool.joined(8)
@@ -124,7 +122,6 @@ def test_a_process_restarted_after_it_was_declared_failed_is_back_at_once() -> N
     assert whole(pool)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ip", [None, "10.77.0.1"])
 def test_r12_after_a_clean_leave_the_name_may_return_at_once_from_anywhere(ip: str | None) -> None:
     pool = Pool(seed=7)
@@ -149,7 +146,6 @@ def told_about(host: Host, name: str) -> list[type[Any]]:
     return [type(e) for e in host.events if hasattr(e, "member") and e.member.name == name]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("status", "moves", "reclaim", "back"),
     [
@@ -195,7 +191,6 @@ def seen_of(host: Host, name: str) -> tuple[tuple[str, int], MemberStatus] | Non
     return None if member is None else (member.info.address, member.status)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ip", [None, "moves"])
 def test_r13_stale_news_of_an_old_life_does_not_touch_the_new_one(ip: str | None) -> None:
     pool = Pool(seed=9)
@@ -252,7 +247,6 @@ def settings_of(kind: str, pool: str) -> dict[str, Any]:
             return {"tags": {"dc": pool}, "admit": only(pool)}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["label", "key", "application"])
 def test_r24_two_pools_never_mix_however_often_they_try(kind: str) -> None:
     pool = Pool(seed=10)

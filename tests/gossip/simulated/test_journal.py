@@ -10,6 +10,8 @@ from gossip.swim.evidence import Change, Probe, State, Tcp
 from gossip.swim.journal import JOURNAL_SIZE
 from tests.support.pools import Pool
 
+pytestmark = pytest.mark.slow
+
 
 class Scene(Pool):
     def __init__(self, seed=1, journals=8):
@@ -27,7 +29,6 @@ class Scene(Pool):
         return [journal.latest[name] for journal in journals]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "phrase"),
     [
@@ -54,7 +55,6 @@ def test_a_failure_has_its_true_cause_or_none(fault, phrase):
     assert any(phrase in tell(change).text for change in changes)
 
 
-@pytest.mark.slow
 def test_a_paused_member_knows_how_long_it_did_not_run():
     scene = Scene()
     scene.pause(scene.victim, 20)
@@ -66,7 +66,6 @@ def test_a_paused_member_knows_how_long_it_did_not_run():
     assert scene.others[0].node.membership.meter.counters["member_flap"] == 1
 
 
-@pytest.mark.slow
 def test_a_deaf_member_doubts_its_own_side():
     scene = Scene()
     scene.cut = lambda _, to: to is scene.victim
@@ -75,7 +74,6 @@ def test_a_deaf_member_doubts_its_own_side():
     assert "on this side" in tell(failed[0]).text
 
 
-@pytest.mark.slow
 def test_an_overloaded_accuser_is_blamed():
     scene = Scene()
     scene.victim.delay = 0.6  # every packet waits in a queue
@@ -90,7 +88,6 @@ def is_suspect(scene):
     return any(host.node.journal.state(scene.victim.name) == "suspect" for host in scene.others)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash", "pause"])
 def test_nobody_is_blamed_for_accusing_a_member_that_keeps_stopping(fault):
     scene = Scene()
@@ -109,7 +106,6 @@ def test_nobody_is_blamed_for_accusing_a_member_that_keeps_stopping(fault):
     assert max(max(one.refuted.values()) for one in tallies) > 3
 
 
-@pytest.mark.slow
 def test_a_member_that_left_and_came_back_needs_no_action():
     scene = Scene()
     scene.leave(scene.victim)
@@ -142,7 +138,6 @@ def test_a_path_that_fails_one_way_is_relayed():
     assert paths == {host.name: "direct" for host in scene.others[1:]} | {"node-007": "relayed"}
 
 
-@pytest.mark.slow
 def test_a_flood_does_not_evict_the_reason_of_a_failure():
     scene = Scene()
     scene.kill(scene.victim)
@@ -153,7 +148,6 @@ def test_a_flood_does_not_evict_the_reason_of_a_failure():
     assert journal.of("node-007") == [failure]
 
 
-@pytest.mark.slow
 def test_the_journal_changes_no_packet():
     on, off = Scene(), Scene(journals=0)
     for scene in (on, off):

@@ -9,7 +9,7 @@ from gossip.handlers.runner import GRACE
 from gossip.serf.event_log.receipts import LAST_PAUSE, WORKER_SILENCE
 from tests.gossip.simulated.test_workers import service
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 TIMEOUT = 60
 
 
@@ -53,7 +53,6 @@ def web(gossip_cluster):
         gossip_cluster.run(cluster.close())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("delay", [0, 1])
 @pytest.mark.parametrize(("runs", "after"), [(0.3, 0.31), (1, 1.01), (1.7, 1.71), (4, 0.5)])
 async def test_a_member_that_succeeds_and_leaves_is_handled(
@@ -73,7 +72,6 @@ async def test_a_member_that_succeeds_and_leaves_is_handled(
     assert seconds < runs + 2 * LAST_PAUSE
 
 
-@pytest.mark.slow
 async def test_a_member_that_has_left_is_asked_until_it_closes(gossip_cluster, web):
     member = await web()
 
@@ -84,7 +82,6 @@ async def test_a_member_that_has_left_is_asked_until_it_closes(gossip_cluster, w
     assert (states["web"], seconds < 13) == ("handled", True)
 
 
-@pytest.mark.slow
 async def test_a_handler_that_fails_while_its_member_leaves_is_failed(gossip_cluster, web, caplog):
     async def fail(event):
         await sleep_for_the_payload(event)
@@ -103,7 +100,6 @@ async def test_a_handler_that_fails_while_its_member_leaves_is_failed(gossip_clu
     assert (states["web"], is_complete, seconds < 4) == ("failed", False, True)
 
 
-@pytest.mark.slow
 async def test_nobody_waits_for_a_worker_whose_run_was_cut_short(gossip_cluster):
     async with service(gossip_cluster) as start:
         sender, worker = await start("a"), await start("b", on_flush=sleep_for_the_payload)
@@ -116,7 +112,6 @@ async def test_nobody_waits_for_a_worker_whose_run_was_cut_short(gossip_cluster)
     assert seconds < 1.5 + GRACE + WORKER_SILENCE + 3 * LAST_PAUSE
 
 
-@pytest.mark.slow
 async def test_nobody_waits_for_a_worker_that_is_killed_while_it_leaves(gossip_cluster):
     async with service(gossip_cluster) as start:
         sender, worker = await start("a"), await start("b", on_flush=sleep_for_the_payload)
@@ -130,7 +125,6 @@ async def test_nobody_waits_for_a_worker_that_is_killed_while_it_leaves(gossip_c
     assert (states["b"], is_complete, seconds < 5) == ("left", False, True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_the_event", [True, False])
 async def test_a_worker_that_leaves_before_its_run_owes_no_receipt(gossip_cluster, has_the_event):
     began = []
@@ -160,7 +154,6 @@ def own_state(member, sender):
     return member.node.receipts.own_receipt(subject).state
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("given_up", "state"), [(0, "left"), (1, "missed")])
 async def test_a_worker_owes_no_receipt_for_an_event_from_before_its_join(
     gossip_cluster, given_up, state
@@ -175,7 +168,6 @@ async def test_a_worker_owes_no_receipt_for_an_event_from_before_its_join(
         assert own_state(worker, sender) == state  # the sender omits a member that answers "left"
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=2)
 async def test_any_other_member_has_missed_an_event_from_before_its_join(gossip_cluster, web):
     sender = gossip_cluster["node1"]

@@ -6,13 +6,14 @@ from gossip.events import UserEvent
 from simulations.world.disk import Disk
 from tests.support.event_pools import EventPool, missed, payloads
 
+pytestmark = pytest.mark.slow
+
 
 def answer(pool, seed, new):
     """Have a seed answer a dial that the newcomer began before its first contact."""
     pool.join(new, seed, ignore_old=True)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [1, 5000])
 @pytest.mark.parametrize("late", [0.2, 4])
 def test_a_late_seed_brings_the_events_since_the_join(late, size):
@@ -48,7 +49,6 @@ def test_a_stall_of_the_newcomer_does_not_turn_those_events_into_the_past():
     assert payloads(new) == [b"0"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("late", [0.01, 3])
 def test_the_past_that_the_first_contact_lacks_is_skipped_even_within_a_series(late):
     pool = EventPool()
@@ -68,7 +68,6 @@ def test_the_past_that_the_first_contact_lacks_is_skipped_even_within_a_series(l
     assert (payloads(new), missed(new)) == ([b"after"], [])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("late", [0, 1, 5])
 def test_two_newcomers_that_meet_first_skip_the_past_of_a_slow_seed(late):
     pool = EventPool()

@@ -11,6 +11,8 @@ from tests.gossip.docstrings.history import history
 from tests.support.event_pools import EventPool, missed, payloads
 from tests.support.rigs import NodeRig
 
+pytestmark = pytest.mark.slow
+
 HOUR = 3600.0
 DAYS = 4
 LARGE = bytes(2000)
@@ -52,7 +54,6 @@ def test_a_member_that_was_off_gets_one_loss_report():
     assert (missed(back), missed(again)) == ([(sender.name, 1, 1)], [])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["cut off", "frozen"])
 @pytest.mark.parametrize("has_files", [False, True])
 def test_a_running_member_gets_a_loss_report(how, has_files):
@@ -106,7 +107,6 @@ def test_an_event_within_a_long_retention_is_delivered():
     assert NodeRig(event_retention=7 * 24 * HOUR).node.take_notices() == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("first", ["new", "away too", "Serf"])
 def test_a_first_peer_that_lacks_the_series_does_not_end_the_search(first):
     pool = Site(push_pull_interval=5.0)
@@ -129,7 +129,6 @@ def test_a_first_peer_that_lacks_the_series_does_not_end_the_search(first):
     assert missed(back) == [(sender.name, 1, 1)]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 def test_another_member_is_asked_if_one_has_just_died(seed):
     pool = Site(seed)
@@ -144,7 +143,6 @@ def test_another_member_is_asked_if_one_has_just_died(seed):
     assert missed(back) == [(sender.name, 1, 1)]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("moment", ["before the answer", "before the report"])
 def test_a_restart_just_after_the_return_asks_again(moment):
     pool = Site()
@@ -180,7 +178,6 @@ def test_a_clock_that_stood_still_shows_the_absence_once_it_is_set():
     assert missed(back) == [(sender.name, 1, 1)]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("has_head", [False, True])
 def test_quiet_days_report_no_loss_and_the_pulls_end(has_head, monkeypatch):
     pool = Site(push_pull_interval=5.0)

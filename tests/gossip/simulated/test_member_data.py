@@ -19,7 +19,7 @@ from gossip.calls.member_data import DATA_TAG, MAX_DATA, TAG_SIZE
 from gossip.serf.tags import encode_own_tags
 from simulations.replay.replay import Replay
 
-pytestmark = pytest.mark.gossip_cluster(nodes=2)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=2)]
 
 
 async def heard(pool):
@@ -72,7 +72,6 @@ async def test_set_tags_can_neither_drop_nor_change_the_digest(gossip_cluster, c
     assert "is ignored" in caplog.text
 
 
-@pytest.mark.slow
 async def test_a_digest_in_the_configured_tags_is_not_announced(gossip_cluster, caplog):
     async with Cluster(Config.lan("web", tags={"a": "1", DATA_TAG: "old"})) as web:
         assert web.local_member().tags == {"a": "1"}
@@ -99,7 +98,6 @@ async def test_what_does_not_fit_changes_nothing(gossip_cluster):
     assert (one.local_member(), await one.data_of("node1")) == (before, b"data")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("new", [b"", b"new"])
 @pytest.mark.parametrize("away", [0, 30])
 async def test_a_restart_ends_the_cached_data(gossip_cluster, new, away):
@@ -118,7 +116,6 @@ async def test_a_restart_ends_the_cached_data(gossip_cluster, new, away):
     assert await two.data_of("node1") == new
 
 
-@pytest.mark.slow
 async def test_bytes_are_never_cached_under_the_digest_of_others(gossip_cluster):
     one, two = gossip_cluster["node1"], gossip_cluster["node2"]
     await publish(gossip_cluster, b"first")
@@ -132,7 +129,6 @@ async def test_bytes_are_never_cached_under_the_digest_of_others(gossip_cluster)
     assert await two.data_of("node1") == b"first"
 
 
-@pytest.mark.slow
 async def test_a_fetch_ends_at_its_timeout_also_behind_another(gossip_cluster):
     two = gossip_cluster["node2"]
     await publish(gossip_cluster, b"data")
@@ -147,7 +143,6 @@ async def test_a_fetch_ends_at_its_timeout_also_behind_another(gossip_cluster):
         await two.data_of("nobody")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("bound", "value"), [("MAX_CACHED_BYTES", 8), ("MAX_CACHED_ENTRIES", 2)])
 async def test_the_cache_drops_the_least_recently_used(gossip_cluster, monkeypatch, bound, value):
     monkeypatch.setattr(member_data, bound, value)
@@ -159,7 +154,6 @@ async def test_the_cache_drops_the_least_recently_used(gossip_cluster, monkeypat
     assert (fetches(gossip_cluster), gossip_cluster["node2"].stats()["data_evicted"]) == (4, "2")
 
 
-@pytest.mark.slow
 async def test_an_answer_over_the_limit_is_rejected(gossip_cluster, monkeypatch):
     await publish(gossip_cluster, b"12345")
     monkeypatch.setattr(member_data, "MAX_DATA", 4)
@@ -168,7 +162,6 @@ async def test_an_answer_over_the_limit_is_rejected(gossip_cluster, monkeypatch)
         await gossip_cluster["node2"].data_of("node1")
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=2, config={"record_size": 2**20})
 async def test_the_records_of_both_members_replay(gossip_cluster):
     await publish(gossip_cluster, b"data")

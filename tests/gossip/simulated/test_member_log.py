@@ -9,7 +9,7 @@ from gossip import Cluster, Config, MemberStatus
 from gossip.swim.evidence import State
 from gossip.swim.journal import JOURNAL_SIZE
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 
 @pytest.fixture
@@ -56,7 +56,6 @@ async def test_the_start_and_each_change_of_status_are_logged_once(gossip_cluste
     assert {r.levelno for r in info.records if r.message.startswith("member ")} == {logging.INFO}
 
 
-@pytest.mark.slow
 async def test_a_name_can_neither_forge_a_line_nor_reach_the_terminal(gossip_cluster, info):
     with gossip_cluster.on("other"):
         async with Cluster(Config.lan("a\nb\x1b[2J%s\udcff")) as other:
@@ -67,7 +66,6 @@ async def test_a_name_can_neither_forge_a_line_nor_reach_the_terminal(gossip_clu
     assert all(line.isprintable() for line in info.messages)
 
 
-@pytest.mark.slow
 async def test_changes_that_the_journal_has_lost_are_counted(gossip_cluster, info):
     one = gossip_cluster["node1"]
     for _ in range(JOURNAL_SIZE + 3):
@@ -78,7 +76,6 @@ async def test_changes_that_the_journal_has_lost_are_counted(gossip_cluster, inf
     assert seen_by("node1", info) == ["too many changes at once omitted=3"]
 
 
-@pytest.mark.slow
 async def test_a_member_without_log_members_logs_none_of_this(gossip_cluster, info):
     quiet = Cluster(Config.lan("quiet"))
     quiet.log_members = False

@@ -10,11 +10,12 @@ from gossip.serf.node import Node
 from tests.support.memory import objects_of
 from tests.support.virtual_time import in_virtual_time
 
+pytestmark = pytest.mark.slow
+
 ROUND = 30
 """Events between two kills."""
 
 
-@pytest.mark.slow
 def test_memory_levels_off_once_the_histories_are_full(monkeypatch) -> None:
     monkeypatch.setattr("gossip.aio.Node", partial(Node, journal_size=8))
     monkeypatch.setattr("gossip.swim.broadcast.MAX_TOLD", 8)

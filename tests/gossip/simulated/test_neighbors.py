@@ -11,6 +11,8 @@ from gossip.wire.limits import META_MAX
 from tests.support.event_pools import EventPool, payloads
 from tests.support.seeds import SHIFT
 
+pytestmark = pytest.mark.slow
+
 NEIGHBORS = 5
 AT_ONCE = 6
 """Of Serf's eight copies among 10 to 99 members."""
@@ -54,7 +56,6 @@ def test_the_number_of_neighbors_follows_the_retransmit_limit(limit, members, co
     assert neighbor_count(limit, members) == count
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [10, 11, 13])
 def test_neighbors_bring_each_members_event_to_all_at_once(size):
     pool, hosts = settled(size)
@@ -69,7 +70,6 @@ def test_neighbors_bring_each_members_event_to_all_at_once(size):
     assert pool.total("events_pulled") == 0
 
 
-@pytest.mark.slow
 def test_a_member_that_cannot_pull_brings_the_full_number_back_until_it_leaves():
     pool, hosts = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -84,7 +84,6 @@ def test_a_member_that_cannot_pull_brings_the_full_number_back_until_it_leaves()
     assert is_fewer(copies(pool, hosts[0], b"after"))
 
 
-@pytest.mark.slow
 def test_a_failed_member_that_cannot_pull_counts_while_it_gets_gossip():
     pool, (*hosts, plain) = settled(13, plain=1)
     pool.kill(plain)
@@ -97,7 +96,6 @@ def test_a_failed_member_that_cannot_pull_counts_while_it_gets_gossip():
     assert is_fewer(copies(pool, hosts[0], b"it is gone"))
 
 
-@pytest.mark.slow
 def test_a_member_whose_tags_leave_no_room_for_the_mark_brings_the_full_number_back():
     pool, hosts = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -108,7 +106,6 @@ def test_a_member_whose_tags_leave_no_room_for_the_mark_brings_the_full_number_b
     assert is_full(copies(pool, hosts[0]))
 
 
-@pytest.mark.slow
 def test_a_failed_member_is_nobodys_neighbor():
     pool, (*hosts, victim) = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -119,7 +116,6 @@ def test_a_failed_member_is_nobodys_neighbor():
     assert is_fewer(copies(pool, hosts[0]))
 
 
-@pytest.mark.slow
 def test_a_suspect_neighbor_brings_the_full_number_back():
     pool, (sender, host, *others) = settled()
     for other in others:
@@ -129,7 +125,6 @@ def test_a_suspect_neighbor_brings_the_full_number_back():
     assert copies(pool, sender)[0] >= AT_ONCE
 
 
-@pytest.mark.slow
 def test_an_event_without_a_stamp_gets_the_full_number(monkeypatch):
     pool, hosts = settled()
     encode = UserEvent.encode
@@ -138,7 +133,6 @@ def test_an_event_without_a_stamp_gets_the_full_number(monkeypatch):
     assert is_full(copies(pool, hosts[0]))
 
 
-@pytest.mark.slow
 def test_an_event_that_leaves_no_room_for_its_recipients_name_gets_the_full_number():
     pool, hosts = settled(user_event_size_limit=2000)
     sizes = {copies(pool, hosts[0], bytes(size))[0] for size in range(1270, 1330, 10)}
@@ -147,7 +141,6 @@ def test_an_event_that_leaves_no_room_for_its_recipients_name_gets_the_full_numb
     assert max(len(entry[-1]) for entry in pool.packets) <= hosts[0].node.config.udp_buffer_size
 
 
-@pytest.mark.slow
 def test_without_eager_copies_an_event_gets_the_full_number():
     pool, hosts = settled(eager=False)
     pool.run(30)
@@ -155,7 +148,6 @@ def test_without_eager_copies_an_event_gets_the_full_number():
     assert is_full(copies(pool, hosts[0]))
 
 
-@pytest.mark.slow
 def test_a_stream_is_batched():
     pool, (sender, host, *_) = settled()
     counters = host.node.membership.meter.counters
@@ -169,7 +161,6 @@ def test_a_stream_is_batched():
     assert counters["gossip_packets"] - before < 100
 
 
-@pytest.mark.slow
 def test_a_member_that_loses_all_copies_pulls_the_event():
     pool, (sender, deaf, *_) = settled()
     pool.network.cut("deaf", lambda _, target: target is deaf, udp_only=True)

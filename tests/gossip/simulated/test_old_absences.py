@@ -17,6 +17,8 @@ from tests.gossip.simulated.test_old_failures import (
     stop,
 )
 
+pytestmark = pytest.mark.slow
+
 PROMISE = {"gback": "600.ab12"}
 ENDS = 8
 """More than the joins and restarts of a test add to the clock, which would look like missed ends."""
@@ -57,7 +59,6 @@ def test_an_absence_outlives_jobs_and_a_restart_and_reaches_a_newcomer():
     assert d.node.failures.digest == a.node.failures.digest
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ending", ["force-leave", "prune", "retirement"])
 def test_a_member_that_was_down_does_not_bring_back_an_absence_that_has_ended(ending):
     world = pool_without_c("abc")
@@ -101,7 +102,6 @@ def test_a_table_with_more_names_than_a_request_holds_is_restored_and_still_fetc
     assert not b.node.stats["failure_fetches_failed"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_retired", [True, False])
 def test_a_member_that_missed_a_whole_table_keeps_only_the_absences_that_the_pool_confirms(
     monkeypatch, is_retired
@@ -138,7 +138,6 @@ def test_a_doubtful_absence_is_not_passed_on_while_it_awaits_its_confirmation(mo
     assert world.hosts["a"].node.failures.table.get("c") is None
 
 
-@pytest.mark.slow
 def test_a_jump_of_the_clock_raises_a_doubt_only_once():
     """A restart after a crash advances the pool's clock by hundreds, without any end."""
     world = pool_without_c("abc")

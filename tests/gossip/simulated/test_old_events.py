@@ -8,6 +8,8 @@ from gossip.wire.receipt import ReceiptState
 from gossip.wire.serf import decode_serf
 from tests.support.event_pools import EventPool, missed, numbers, payloads
 
+pytestmark = pytest.mark.slow
+
 
 def test_after_a_long_weekend_the_oldest_event_comes_first_and_has_its_date():
     pool = EventPool()
@@ -25,7 +27,6 @@ def test_after_a_long_weekend_the_oldest_event_comes_first_and_has_its_date():
     assert [e.stamp for e in back.told(UserEvent)] == [e.stamp for e in sender.told(UserEvent)]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("retention", [3600.0, 0.0])
 @pytest.mark.parametrize("days", [4, 7])
 def test_a_stale_clock_causes_no_repeat_and_no_notice_not_even_at_a_newcomer(days, retention):
@@ -45,7 +46,6 @@ def test_a_stale_clock_causes_no_repeat_and_no_notice_not_even_at_a_newcomer(day
     assert missed(sender) == missed(new) == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("days", [7, 4, 1])
 def test_the_second_machine_skips_what_the_first_fired_alone(days, seed):
@@ -156,7 +156,6 @@ def test_beyond_six_days_only_the_newest_1024_heads_are_kept():
         assert kept == list(range(max(ancient - 1024, 0), 3000))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("is_stale", "deliveries"), [(False, 1), (True, 2)])
 def test_an_event_whose_head_found_no_room_repeats_only_with_a_stale_clock(is_stale, deliveries):
     pool = EventPool(push_pull_interval=2.0)

@@ -10,7 +10,7 @@ from gossip.consul_events import EVENT_PREFIX, TagSelector, encode_event
 from gossip.delivery.event_feed import TAG_WAIT
 from gossip.handlers.runner import GRACE
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 
 class Service:
@@ -71,7 +71,6 @@ async def test_events_run_one_at_a_time_and_the_receipt_waits(web):
     assert web.seen == [b"15", b"a", b"b", b"c", b"d"]
 
 
-@pytest.mark.slow
 async def test_a_late_handler_gets_the_events_since_the_start_and_obeys_faults(web):
     web.new(stored=False)
     await web.start()
@@ -87,7 +86,6 @@ async def test_a_late_handler_gets_the_events_since_the_start_and_obeys_faults(w
     assert web.seen == [b"2", "deploy", "deploy"]
 
 
-@pytest.mark.slow
 async def test_filters_and_repeated_ids_apply_to_the_handler_but_not_to_subscriptions(web, caplog):
     await web.run(services={"shop": ["v2"]})
     events, ident = web.cluster.subscribe(kinds=(UserEvent,)), str(uuid4())
@@ -107,7 +105,6 @@ async def test_filters_and_repeated_ids_apply_to_the_handler_but_not_to_subscrip
     assert web.seen == [b"a", b"c"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "send_error", "text"),
     [
@@ -134,7 +131,6 @@ async def test_an_exception_fails_only_its_own_event(web, error, send_error, tex
     assert (await web.deliver()).state == "handled"
 
 
-@pytest.mark.slow
 async def test_after_a_kill_it_resumes_and_claims_nothing_until_it_is_registered(web, caplog):
     await web.run()
     await web.fire(b"a", b"99", b"waiting")
@@ -151,7 +147,6 @@ async def test_after_a_kill_it_resumes_and_claims_nothing_until_it_is_registered
     assert web.seen == [b"a", b"99", 1, b"waiting", b"while down", b"early", b"z"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("payload", "waits", "missed"), [(b"3", 2, []), (b"99", GRACE, [1])])
 async def test_close_gives_a_run_some_time_and_starts_no_other(web, payload, waits, missed):
     await web.run()
@@ -165,7 +160,6 @@ async def test_close_gives_a_run_some_time_and_starts_no_other(web, payload, wai
     assert web.seen == [payload, *missed, b"next"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("other", [b"0", b"99"])
 async def test_a_handler_may_close_its_cluster(web, other):
     async def stop(_event):
@@ -181,7 +175,6 @@ async def test_a_handler_may_close_its_cluster(web, other):
     assert web.cluster.closed.done()
 
 
-@pytest.mark.slow
 async def test_a_failed_task_group_does_not_end_the_handler(web):
     async def fail():
         raise ValueError
@@ -196,7 +189,6 @@ async def test_a_failed_task_group_does_not_end_the_handler(web):
     assert [(await web.deliver()).stderr for _ in range(2)] == ["ExceptionGroup"] * 2
 
 
-@pytest.mark.slow
 async def test_a_loss_is_reported_without_a_further_event(web):
     await web.run()
     await web.pool.kill("web")
@@ -206,7 +198,6 @@ async def test_a_loss_is_reported_without_a_further_event(web):
     assert web.seen == [1]
 
 
-@pytest.mark.slow
 async def test_latest_skips_the_older_waiting_events(web):
     await web.run(latest=True)
     await web.fire(b"5")
@@ -218,7 +209,6 @@ async def test_latest_skips_the_older_waiting_events(web):
     assert web.seen == [b"5", b"new"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_logged", [False, True], ids=["fetched", "logged before the stop"])
 @pytest.mark.parametrize(("app", "state"), [("web", "handled"), ("db", "filtered")])
 async def test_an_event_for_a_tag_runs_after_a_return_only_if_the_tag_is_the_same(
@@ -244,7 +234,6 @@ async def test_an_event_for_a_tag_runs_after_a_return_only_if_the_tag_is_the_sam
     assert await web.over_http(b"v6", tag_selector=TagSelector((), ("app=^w",))) == state
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("app", "after", "state"),
     [("web", 5, "handled"), ("db", 5, "filtered"), ("web", TAG_WAIT + 1, "failed")],
@@ -272,7 +261,6 @@ async def hold_an_event_for_web(web, app):
     await web.fire(b"for all")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("app", "first"), [("web", [b"for web"]), ("db", None), ("starting", None)]
 )
@@ -287,7 +275,6 @@ async def test_an_event_waits_until_a_tag_of_the_start_is_replaced(web, app, fir
     assert web.seen == [*(first or []), b"for all"]
 
 
-@pytest.mark.slow
 async def test_an_event_waits_for_a_tag_that_is_set_in_two_steps(web):
     await hold_an_event_for_web(web, "starting")
     await web.cluster.set_tags({"app": "warming"})
@@ -299,7 +286,6 @@ async def test_an_event_waits_for_a_tag_that_is_set_in_two_steps(web):
     assert web.seen == [b"for web", b"for all"]
 
 
-@pytest.mark.slow
 async def test_an_event_for_the_present_tag_ends_the_wait_for_the_former(web):
     await hold_an_event_for_web(web, "db")
 
@@ -307,7 +293,6 @@ async def test_an_event_for_the_present_tag_ends_the_wait_for_the_former(web):
     assert web.seen == [b"for all", b"for db"]
 
 
-@pytest.mark.slow
 async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):
     web.new(tags={"state": "old"}).on_event("deploy", web.handle)
     await web.start()
@@ -323,7 +308,6 @@ async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):
     assert web.seen == [b"4", b"a"]
 
 
-@pytest.mark.slow
 async def test_wrong_calls_are_refused_and_leave_nothing(web):
     cluster = web.new()
     await web.start()
@@ -340,7 +324,6 @@ async def test_wrong_calls_are_refused_and_leave_nothing(web):
         cluster.on_event("deploy", print)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("returns", [False, True])
 async def test_a_member_that_leaves_before_its_run_stays_in_the_receipts(web, returns):
     web.pool["node1"].on_event("deploy", lambda _: None)

@@ -9,6 +9,8 @@ from gossip.events import MemberFailed, MemberStatus
 from tests.support.pools import Host, Pool
 lazy from simulations.fixture.virtual import VirtualCluster
 
+pytestmark = pytest.mark.slow
+
 FAILED = MemberStatus.FAILED
 
 
@@ -28,7 +30,6 @@ def names(hosts: list[Host]) -> set[str]:
     return {host.name for host in hosts}
 
 
-@pytest.mark.sampled
 @pytest.mark.gossip_cluster(nodes=10)
 @pytest.mark.parametrize("minority", [1, 3, 5])
 async def test_r16_g13_a_short_partition_is_forgotten_soon(
@@ -44,7 +45,6 @@ async def test_r16_g13_a_short_partition_is_forgotten_soon(
     await gossip_cluster.settled(within=10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("minority", [1, 3, 5])
 def test_r16_g13_a_partition_longer_than_the_memory_of_gossip_heals_by_reconnecting(
     minority: int,
@@ -65,7 +65,6 @@ def test_r16_g13_a_partition_longer_than_the_memory_of_gossip_heals_by_reconnect
     assert pool.run_until(lambda: whole(pool), 75, every=0.2) <= 75
 
 
-@pytest.mark.slow
 def test_r16_members_forgotten_by_everybody_come_back_when_one_of_them_joins() -> None:
     pool = Pool(seed=3, reconnect_timeout=60.0)
     hosts = pool.joined(6)
@@ -83,7 +82,6 @@ def test_r16_members_forgotten_by_everybody_come_back_when_one_of_them_joins() -
     pool.run_until(lambda: whole(pool), 35, every=0.2)
 
 
-@pytest.mark.slow
 def test_one_way_cut_does_not_fail_an_indirectly_reachable_member() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(8)
@@ -94,7 +92,6 @@ def test_one_way_cut_does_not_fail_an_indirectly_reachable_member() -> None:
     assert [event for host in hosts for event in host.told(MemberFailed)] == []
 
 
-@pytest.mark.slow
 def test_a_ring_of_cuts_kills_nobody() -> None:
     pool = Pool(seed=5, tcp_ping=False)
     hosts = pool.joined(8)
@@ -106,7 +103,6 @@ def test_a_ring_of_cuts_kills_nobody() -> None:
     assert [event for host in hosts for event in host.told(MemberFailed)] == []
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=8)
 async def test_events_of_both_sides_are_everywhere_after_the_partition(
     gossip_cluster: VirtualCluster,
@@ -182,7 +178,6 @@ def leave(pool: Pool, host: Host) -> Callable[[], None]:
     return back
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fault", [blackout, udp_blackout, one_way, crash, pause, loss, leave])
 @pytest.mark.parametrize("size", [2, 3, 4])
 def test_r57_the_smallest_pools_survive_every_fault(

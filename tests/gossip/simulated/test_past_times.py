@@ -14,7 +14,7 @@ from simulations.fixture.virtual import VirtualCluster
 from simulations.replay.replay import Replay
 from simulations.virtual import VirtualMachine
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 OBSERVER, SENDER, LEAVER, OTHER = "node1", "node2", "node3", "node4"
 
@@ -81,7 +81,6 @@ async def pass_time(story, how, seconds):
         await sleep(seconds)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["pause", "suspension"])
 async def test_a_leave_after_the_event_still_counts_after_a_stop(story, how):
     story.ahead[SENDER] = 300
@@ -95,7 +94,6 @@ async def test_a_leave_after_the_event_still_counts_after_a_stop(story, how):
     assert await story.blames()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["deaf suspension", "pause"])
 async def test_a_leave_before_the_stop_and_the_event_does_not_count(story, how):
     await story.pool.leave(LEAVER)
@@ -108,7 +106,6 @@ async def test_a_leave_before_the_stop_and_the_event_does_not_count(story, how):
     assert not await story.blames()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["pause", "suspension"])
 async def test_a_leave_that_waited_in_the_backlog_is_dated_by_a_witness(story, how):
     async with story.stopped(how):
@@ -124,7 +121,6 @@ async def test_a_leave_that_waited_in_the_backlog_is_dated_by_a_witness(story, h
     assert replay.difference is None
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ahead", [30, 0])
 @pytest.mark.parametrize("how", ["pause", "suspension", "deaf pause", "deaf suspension"])
 async def test_a_leave_after_the_event_counts_if_both_fell_into_the_stop(story, how, ahead):
@@ -146,7 +142,6 @@ async def test_a_leave_after_the_event_counts_if_both_fell_into_the_stop(story, 
     assert left_within(observer, LEAVER, observer.internals.age_of(event.run, event.seq))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fires_again", [False, True])
 async def test_a_leave_after_the_event_counts_if_both_fell_into_a_cut(story, fires_again):
     story.ahead[SENDER] = 30
@@ -258,7 +253,6 @@ async def test_a_step_of_the_wall_clock_is_no_suspension(story, step):
     assert observer.node.judge.started_at == started_at
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("crashes", ["during the suspension", "after it"])
 async def test_a_crash_after_a_true_return_stays_a_failure(story, crashes):
     await story.pool.leave(LEAVER)

@@ -12,6 +12,8 @@ from simulations.world.watch import Watch
 from simulations.world.world import World
 from tests.support.rigs import SwimRig, address_of
 
+pytestmark = pytest.mark.slow
+
 
 def pool_of(world, pool, count, keys=()):
     hosts = [
@@ -36,7 +38,6 @@ def sees(host, other):
     return host.statuses().get(other.name) is MemberStatus.ALIVE
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [(), (b"k" * 16,)])
 @pytest.mark.parametrize("profile", [Config.lan, Config.wan])
 def test_s12_a_busy_pool_sends_nothing_into_the_pool_that_got_an_address(profile, keys):
@@ -65,7 +66,6 @@ def test_s12_a_busy_pool_sends_nothing_into_the_pool_that_got_an_address(profile
     assert any("does not answer as 'stage-2'" in n for n in stage[0].notices + stage[1].notices)
 
 
-@pytest.mark.slow
 def test_s12_a_snapshot_does_not_lead_into_another_pool():
     watch = Watch(CHECKERS)
     world = World(watch=watch)
@@ -100,7 +100,6 @@ def test_s12_an_address_that_changes_hands_after_the_ping_is_not_joined():
     assert [bool(error) for error in ends] == [True]
 
 
-@pytest.mark.slow
 def test_a_member_found_absent_gets_only_its_own_accusations():
     world = World(
         silence_grace=15, restart_grace=15
@@ -169,7 +168,6 @@ def test_a_failed_member_that_only_tcp_reaches_is_joined_again(tcp_ping):
     world.run_until(lambda: sees(again, first), 40)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_dead_machines_in_the_snapshot_do_not_delay_the_rejoin_by_a_tcp_timeout(seed):
     world = World(seed)

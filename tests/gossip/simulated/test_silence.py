@@ -12,6 +12,8 @@ from simulations.world.shared import SharedWorld
 from simulations.world.switches import Component, without
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 
 def announced(world):
     """Return the names of the members that anybody has announced or listed as failed."""
@@ -42,7 +44,6 @@ def cut_off(world, host, seconds):
     world.at(world.now + seconds, world.network.mend)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [3, 2, 5, 32])
 @pytest.mark.parametrize("silence", [cut_off, World.pause])
 def test_a_silence_within_the_grace_is_not_announced(size, silence):
@@ -67,7 +68,6 @@ def test_a_power_loss_is_announced_after_the_grace(grace, suspicion):
     assert took == pytest.approx(suspicion, abs=0.03)
 
 
-@pytest.mark.slow
 def test_all_of_30_announce_a_death_within_2_5_s_of_the_grace_in_the_median():
     times = [time_to_announce("grace", 30, seed) for seed in range(1, 8)]
 
@@ -83,7 +83,6 @@ def test_a_closed_port_still_follows_the_restart_grace():
     assert world.run_until(lambda: announced(world), 130) < 6
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("restart_at", [20.0, 0.0, 3.0])
 @pytest.mark.parametrize("names", ["abc", "ab", "abcde"])
 def test_a_member_that_restarts_meanwhile_announces_no_silence_within_the_grace(names, restart_at):
@@ -127,13 +126,11 @@ def pause_after_the_accusers_cut(seed):
     return announced(world)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(1, 13))
 def test_two_short_troubles_do_not_add_up(seed):
     assert pause_after_the_accusers_cut(seed) == set()
 
 
-@pytest.mark.slow
 def test_they_add_up_without_the_repeated_accusation():
     with without({Component.REPEATED_ACCUSATION}):
         assert any(pause_after_the_accusers_cut(seed) for seed in range(1, 13))

@@ -11,7 +11,6 @@ PORTS = range(9000, 9004)
 CELERY_LIMIT = 4
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("options", "takes", "warnings"),
     [({}, 10, 1), ({"timeout": 2}, 2, 0)],

@@ -9,6 +9,8 @@ import pytest
 from gossip import Cluster, Config, MemberFailed, MemberStatus, UserEvent
 from simulations.virtual import VirtualLoop
 
+pytestmark = pytest.mark.slow
+
 
 class Site:
     """Members in virtual time, each on its own machine. The one that stalls is ``a``."""
@@ -110,7 +112,6 @@ def test_h8_a_burst_of_work_cuts_no_short_call_off(jobs, seconds):
     play(story)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [38, *range(6)])  # 38 fails if only the first stall is excused
 def test_h8_four_pauses_do_not_fail_a_peer_without_udp(seed):
     async def story(site):
@@ -127,7 +128,6 @@ def test_h8_four_pauses_do_not_fail_a_peer_without_udp(seed):
     play(story, seed)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(6))
 def test_h8_a_burst_of_work_during_a_short_cut_fails_no_peer(seed):
     async def story(site):
@@ -146,7 +146,6 @@ def test_h8_a_burst_of_work_during_a_short_cut_fails_no_peer(seed):
 # A lasting series
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("names", ["ab", "abcd"])
 @pytest.mark.parametrize(
     ("profile", "blocked", "free", "within"),
@@ -173,7 +172,6 @@ def test_h8_a_member_that_keeps_stalling_announces_a_death(names, profile, block
     play(story)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("profile", [Config.lan, Config.wan])
 def test_h8_a_member_that_keeps_stalling_does_its_other_duties(profile):
     async def story(site):

@@ -12,7 +12,7 @@ from gossip.system.resolve import MAX_RESOLVED
 from simulations.virtual.machine import VirtualMachine
 lazy from simulations.fixture.virtual import VirtualCluster
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 
 
 class Site:
@@ -91,7 +91,6 @@ async def whole(*clusters: Cluster, within: float) -> None:
     assert [alive(cluster) for cluster in clusters] == [len(clusters)] * len(clusters)
 
 
-@pytest.mark.slow
 async def test_r16_members_whose_name_gave_only_themselves_meet_much_later(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -107,7 +106,6 @@ async def test_r16_members_whose_name_gave_only_themselves_meet_much_later(
     await whole(a, b, within=10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "settling"), [(["b"], 1400), (["a", "b"], 60)], ids=["waiting", "returned"]
 )
@@ -129,7 +127,6 @@ async def test_r17_a_lone_member_stays_quiet_and_finds_its_seed_within_10_s(
     assert await joining == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("workers", "pause"), [(1, 0), (2, 0), (2, 300), (10, 30)])
 async def test_r16_a_redeployed_seed_that_lists_only_itself_is_found(
     site: Site, workers: int, pause: float
@@ -145,7 +142,6 @@ async def test_r16_a_redeployed_seed_that_lists_only_itself_is_found(
     await whole(await site.start("s", "s"), *others, within=10)
 
 
-@pytest.mark.slow
 async def test_r16_a_successor_at_the_address_of_a_suspect_seed_is_joined(site: Site) -> None:
     seed = await site.start("s", "s")
     worker = await site.start("w", "s")
@@ -158,7 +154,6 @@ async def test_r16_a_successor_at_the_address_of_a_suspect_seed_is_joined(site: 
             assert "s" in worker.suspects()
 
 
-@pytest.mark.slow
 async def test_a_program_that_misses_a_member_seeks_as_often_as_a_lone_one(site: Site) -> None:
     b, a = await site.start("b"), await site.start("a")
     a.joiner.is_wanting = lambda: True
@@ -168,7 +163,6 @@ async def test_a_program_that_misses_a_member_seeks_as_often_as_a_lone_one(site:
     assert (await site.cost(60))[0] >= 12
 
 
-@pytest.mark.slow
 async def test_paced_attempts_have_no_dials_between_them(site: Site) -> None:
     a = await site.start("a")
     joining = asyncio.create_task(a.joiner.retry(black_holes(1), lambda *_: 50, paced=True))
@@ -177,7 +171,6 @@ async def test_paced_attempts_have_no_dials_between_them(site: Site) -> None:
     joining.cancel()
 
 
-@pytest.mark.slow
 async def test_r16_two_groups_meet_within_90_s(site: Site) -> None:
     members = []
     for side in "ab":
@@ -190,7 +183,6 @@ async def test_r16_two_groups_meet_within_90_s(site: Site) -> None:
     await whole(*members, within=90)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("size", [4, 12])
 async def test_the_cost_of_a_whole_pool_does_not_grow_with_its_size(site: Site, size: int) -> None:
     site.dns["pool"] = ["m0"]
@@ -206,7 +198,6 @@ async def test_the_cost_of_a_whole_pool_does_not_grow_with_its_size(site: Site, 
     assert 0 < (await site.cost(180))[0] < 40
 
 
-@pytest.mark.slow
 async def test_hundreds_of_dead_addresses_are_bounded_and_do_not_hide_a_new_one(site: Site) -> None:
     site.dns["pool"] = ["a", *black_holes(600)]
     a, b = await site.start("a", "pool"), await site.start("b")
@@ -224,7 +215,6 @@ async def test_hundreds_of_dead_addresses_are_bounded_and_do_not_hide_a_new_one(
     await whole(a, await site.start("b"), within=10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("target", ["a", "b"])
 async def test_an_address_that_leads_to_a_known_member_is_dialed_rarely(
     site: Site, target: str
@@ -243,7 +233,6 @@ async def test_an_address_that_leads_to_a_known_member_is_dialed_rarely(
     await whole(a, c, *known, within=90)
 
 
-@pytest.mark.slow
 async def test_the_own_port_on_loopback_is_dialed_once(site: Site) -> None:
     site.forwards["127.0.0.1"] = "a"
     await site.start("a", "127.0.0.1")
@@ -251,7 +240,6 @@ async def test_the_own_port_on_loopback_is_dialed_once(site: Site) -> None:
     assert await site.cost(600) == (0, 0)
 
 
-@pytest.mark.slow
 async def test_names_that_hang_or_fail_do_not_block_a_slow_one(site: Site) -> None:
     a = await site.start("a", "a", "hangs", "unknown", "slow")
     b = await site.start("b")
@@ -261,7 +249,6 @@ async def test_names_that_hang_or_fail_do_not_block_a_slow_one(site: Site) -> No
     await whole(a, b, within=10)
 
 
-@pytest.mark.slow
 async def test_an_address_that_a_name_has_lost_is_not_dialed(site: Site) -> None:
     site.dns["pool"] = black_holes(1)
     await site.start("a", "a", "pool")
@@ -272,7 +259,6 @@ async def test_an_address_that_a_name_has_lost_is_not_dialed(site: Site) -> None
     assert (await site.cost(60))[0] == 0
 
 
-@pytest.mark.slow
 async def test_further_calls_add_seeds_but_no_work_and_a_cancelled_one_adds_nothing(
     site: Site,
 ) -> None:
@@ -291,7 +277,6 @@ async def test_further_calls_add_seeds_but_no_work_and_a_cancelled_one_adds_noth
     assert await site.cost(60) == (0, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("dialer", ["old", "new"])
 @pytest.mark.parametrize("ignore_old_events", [True, False])
 async def test_a_newcomer_that_first_reached_only_itself_skips_old_events_whoever_dials(
@@ -310,7 +295,6 @@ async def test_a_newcomer_that_first_reached_only_itself_skips_old_events_whoeve
     assert (await anext(events)).name == ("later" if ignore_old_events else "reboot")
 
 
-@pytest.mark.slow
 async def test_a_member_that_returns_through_a_seed_gets_the_events_that_it_missed(
     site: Site,
 ) -> None:

@@ -6,12 +6,13 @@ from gossip.events import MemberFailed
 from gossip.serf.status.members import SUSPECT_MEMORY
 from tests.support.event_pools import EventPool
 
+pytestmark = pytest.mark.slow
+
 
 def suspects(host):
     return [info.name for info, _ in host.node.members.unlisted_suspects()]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fate", ["refutes", "is pruned"])
 def test_an_unlisted_suspect_causes_no_alarm_and_is_forgotten_again(fate):
     pool = EventPool(seed=1)

@@ -9,6 +9,8 @@ import pytest
 
 from gossip import Cluster, Config, GossipError, MembersTimeoutError, SyncCluster
 
+pytestmark = pytest.mark.slow
+
 WEB = {"role": "web"}
 
 

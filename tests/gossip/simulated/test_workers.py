@@ -12,7 +12,7 @@ from gossip.joining.workers import CHECK_INTERVAL, WorkerMembership
 from tests.gossip.simulated.test_ask import nothing_fails_in_the_background  # noqa: F401 - a fixture
 from tests.support.driver import alive
 
-pytestmark = pytest.mark.gossip_cluster(nodes=1)
+pytestmark = [pytest.mark.slow, pytest.mark.gossip_cluster(nodes=1)]
 PORTS = range(9000, 9004)
 HOST = "10.9.0.1"
 
@@ -56,7 +56,6 @@ async def test_the_watch_over_the_ports_skips_the_members_of_other_hosts(gossip_
         assert {call.args[0].name for call in looks.call_args_list} == {"a"}
 
 
-@pytest.mark.slow
 async def test_a_replacement_on_the_first_port_knows_the_others_at_once(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, second, _ = [await start(name) for name in "abc"]
@@ -73,7 +72,6 @@ async def test_a_replacement_on_the_first_port_knows_the_others_at_once(gossip_c
         assert [event.payload for event in flushes] == [b"new"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 17, 37, 42, 54, 59])  # they fail with a single farewell
 async def test_no_old_worker_stays_listed_after_a_reload(gossip_cluster, seed):
     dice = random.Random(seed)
@@ -97,7 +95,6 @@ async def test_no_old_worker_stays_listed_after_a_reload(gossip_cluster, seed):
             )
 
 
-@pytest.mark.slow
 async def test_a_slow_sibling_is_awaited(gossip_cluster):
     async with service(gossip_cluster) as start:
         await start("a")
@@ -106,7 +103,6 @@ async def test_a_slow_sibling_is_awaited(gossip_cluster):
         assert alive(await start("b", within=7)) == {"a", "b"}
 
 
-@pytest.mark.slow
 async def test_a_stopped_sibling_only_delays_a_start(gossip_cluster, caplog):
     async with service(gossip_cluster) as start:
         await start("a")
@@ -120,7 +116,6 @@ async def test_a_stopped_sibling_only_delays_a_start(gossip_cluster, caplog):
         await gossip_cluster.until(lambda: alive(last) == set("abc"), within=55)
 
 
-@pytest.mark.slow
 async def test_a_host_is_found_without_its_first_port_and_after_its_own_start(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, _ = [await start(name) for name in "ab"]
@@ -133,7 +128,6 @@ async def test_a_host_is_found_without_its_first_port_and_after_its_own_start(go
         await gossip_cluster.until(lambda: alive(remote) == set("bcd"), within=90)
 
 
-@pytest.mark.slow
 async def test_a_killed_sibling_is_removed_and_a_stopped_one_is_not(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, _, _ = [await start(name) for name in ("a", "killed", "stopped")]

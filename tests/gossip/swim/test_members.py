@@ -204,7 +204,6 @@ def test_r07_choosing_finds_exactly_as_many_as_are_eligible(size: int) -> None:
                 assert not set(map(id, chosen)) & set(map(id, excluded))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("size", "count"), [(3, 1), (5, 3), (12, 3)])
 def test_r07_everybody_eligible_is_chosen_equally_often(size: int, count: int) -> None:
     table, records = table_of(size)

@@ -15,10 +15,11 @@ from gossip.wire.serf import decode_serf
 from tests.support import strategies as wire
 from tests.support.wire import KEY, stream_codec
 
+pytestmark = pytest.mark.slow
+
 REQUEST = AskRequest(b"\x01\x02", 7, "ann", "resize", 5000, b"\xff")
 
 
-@pytest.mark.slow
 @given(wire.ask_messages, st.sampled_from([(), (KEY,)]))
 def test_a_frame_tells_its_size_and_returns_its_message(message, keys):
     codec = stream_codec(*keys, label="east", compress=True)

@@ -79,7 +79,6 @@ def test_r27_length_of_an_encrypted_stream_is_bounded(length: int, fits: bool) -
             reader.read()
 
 
-@pytest.mark.slow
 def test_r27_largest_encrypted_stream_is_read() -> None:
     codec = stream_codec(KEY)
     size = limits.ENCRYPTED_STREAM_MAX - 29
@@ -92,7 +91,6 @@ def test_r27_largest_encrypted_stream_is_read() -> None:
         reader.read()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("extra", "fits"), [(-1, True), (0, True), (1, False)])
 def test_r27_compressed_bytes_of_a_stream_are_bounded(extra: int, fits: bool) -> None:
     size = limits.STREAM_COMPRESSED_MAX + extra

@@ -98,7 +98,6 @@ def test_h6_incompressible_data_is_sliced_by_its_input() -> None:
     assert not decompressor.finished
 
 
-@pytest.mark.slow
 def test_r26_bomb_stops_at_the_stream_limit_within_its_memory() -> None:
     bomb = lzw_zeros(b"", STREAM_DECOMPRESSED_MAX + 1)
     assert len(bomb) < 50_000

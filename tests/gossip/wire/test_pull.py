@@ -21,7 +21,6 @@ EVENT = stamped(7, "deploy", b"v2", True, (RUN, 3, 1.5, "web-1"))
 STAMP = {"Run": RUN.hex(), "Seq": 3, "FiredAt": 1.5, "Origin": "web-1"}
 
 
-@pytest.mark.slow
 @given(strategies.stamped_events)
 def test_a_stamp_survives_gossip_and_pulls(event):
     assert decode_serf(event.encode()).stamp == event.stamp
@@ -51,7 +50,6 @@ def test_a_message_beyond_the_limits_is_refused(message):
         decode_serf(message.encode())
 
 
-@pytest.mark.slow
 @given(strategies.pulled_events)
 def test_a_pull_says_whether_an_event_is_large(event):
     assert decode_serf(PullAnswer(events=[event]).encode()).events[0].large is event.large

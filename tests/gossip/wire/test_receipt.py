@@ -1,5 +1,6 @@
 """A handler's outcome and standard error in a receipt."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -8,6 +9,8 @@ from gossip.wire.limits import LABEL_MAX, NAME_MAX
 from gossip.wire.receipt import MAX_STDERR, Receipt, ReceiptAnswer, ReceiptState
 from gossip.wire.serf import decode_serf
 from gossip.wire.user_event import SEQ_MAX
+
+pytestmark = pytest.mark.slow
 
 SMALLEST_PACKET = 1200
 LAYERS = 2 + LABEL_MAX + 45 + 5 + 1

@@ -129,7 +129,6 @@ BODIES = st.dictionaries(
 )
 
 
-@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

@@ -75,7 +75,6 @@ def test_state_lists_may_be_longer_than_those_of_messages() -> None:
     assert decode_serf(state.encode()) == state
 
 
-@pytest.mark.slow
 def test_state_has_a_bound_on_slots_and_on_events_in_them() -> None:
     def slots_of(*sizes: int) -> bytes:
         return StateSync(1, {}, [], 1, [(0, [("", b"")] * size) for size in sizes], 1).encode()

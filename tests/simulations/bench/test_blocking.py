@@ -4,8 +4,9 @@ import pytest
 
 from simulations.bench.blocking import CASES, compare, parse
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_each_case_has_a_slowest_ack():
     report = await compare(parse(["-systems", "agent", "-queries", "20"]))
 

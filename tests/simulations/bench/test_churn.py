@@ -9,6 +9,8 @@ from gossip.serf.node import Node
 from simulations.bench.churn import AGENT, churning, main
 from tests.support.memory import objects_of
 
+pytestmark = pytest.mark.slow
+
 SMALL = {
     "agent.monitoring.incidents.ledger.MAX_ENTRY_BYTES": 2000,
     "agent.monitoring.incidents.ledger.MAX_MARK_BYTES": 500,
@@ -35,7 +37,6 @@ def traces_in(monitor):
     return {trace for text in texts for trace in EARLY.findall(text)}
 
 
-@pytest.mark.slow
 def test_a_server_keeps_no_trace_of_a_pruned_member_once_its_histories_are_full(monkeypatch):
     for target, value in SMALL.items():
         monkeypatch.setattr(target, value)

@@ -6,8 +6,9 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_each_loop_answers_every_ping_and_takes_every_event() -> None:
     command = [
         sys.executable,

@@ -5,8 +5,9 @@ import pytest
 from simulations.bench import fire_floor
 from simulations.local.agent import DEFAULT_COMMAND
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_each_number_of_clients_gets_three_costs_and_two_ratios():
     rows = await fire_floor.measure(DEFAULT_COMMAND, rounds=1, fires=32)
 

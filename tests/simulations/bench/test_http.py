@@ -10,6 +10,8 @@ import pytest
 from simulations.bench.http import GROUPS, parse
 from simulations.bench.served import Catalog
 
+pytestmark = pytest.mark.slow
+
 TINY = ("-nodes", "4", "-services", "5", "-rounds", "1", "-seconds", "0.05", "-waiters", "20")
 
 
@@ -30,7 +32,6 @@ async def bench(*arguments: str) -> dict[str, dict[str, Any]]:
     return {f"{row['figure']}.{row['quantity']}": row for row in rows}
 
 
-@pytest.mark.slow
 async def test_every_quantity_of_our_agent_is_measured() -> None:
     rows = await bench("-systems", "agent", "-keys", "20", *TINY)
 

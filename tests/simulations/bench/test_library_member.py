@@ -7,6 +7,8 @@ import pytest
 from simulations.bench.lab import Lab
 from simulations.bench.news import Kind
 
+pytestmark = pytest.mark.slow
+
 FIGURES_NEED = 10.0
 """Seconds that each step may take at most here."""
 
@@ -19,7 +21,6 @@ def ignore(_text: str) -> None:
     """Discard progress messages."""
 
 
-@pytest.mark.slow
 async def test_nodes_join_hear_an_event_and_see_one_leave() -> None:
     async with lab(3).pool("node") as pool:
         one, two, three = pool.agents

@@ -34,7 +34,6 @@ def test_the_pool_that_ages_beside_consul_names_its_format():
     assert "-event-format consul" in PARTS["aged"].command
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("serf_format", "on_the_wire"), [(True, "deploy"), (False, "consul:event:deploy")]
 )
@@ -54,7 +53,6 @@ async def test_an_agent_fires_in_the_format_of_the_lab(serf_format, on_the_wire,
     assert seen == [on_the_wire]
 
 
-@pytest.mark.slow
 async def test_the_rpc_observes_an_event_in_consuls_format():
     async with replace(LAB, serf_format=False, by_rpc=True).pool("agent", joined=False) as pool:
         (seconds,) = await pool.spread(pool.agents[0], "deploy", pool.agents, 30)
@@ -62,7 +60,6 @@ async def test_the_rpc_observes_an_event_in_consuls_format():
     assert seconds < float("inf")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("system", ["node", pytest.param("release-node", marks=pytest.mark.system)])
 async def test_a_library_member_stores_its_events(system, monkeypatch, tmp_path_factory):
     if system == "release-node":

@@ -9,6 +9,8 @@ from simulations.bench.page.results import conditions
 from simulations.bench.page.rows import TABLES
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_manual_shows_the_measured_plan():
     plan = plan_size.PLAN.format(seconds=plan_size.SECONDS)
@@ -16,7 +18,6 @@ def test_the_manual_shows_the_measured_plan():
     assert f"```toml\n{plan}```" in (ROOT / "docs/reference/performance.md").read_text("utf-8")
 
 
-@pytest.mark.slow
 def test_the_figures_are_those_that_the_page_reads(capsys):
     assert plan_size.main(["-n", "100", "-seconds", "2", "-format", "json"]) == 0
 
@@ -27,7 +28,6 @@ def test_the_figures_are_those_that_the_page_reads(capsys):
     assert [10] < found["plan at 100.memory"] < [10_000]  # MiB
 
 
-@pytest.mark.slow
 def test_a_run_that_fails_gives_no_figure(monkeypatch, capsys):
     monkeypatch.setattr(plan_size, "PLAN", "no plan")
 

@@ -24,7 +24,6 @@ def test_throughput_is_reported_only_for_sized_operations() -> None:
     assert unsized.mb_per_second is None
 
 
-@pytest.mark.slow
 def test_benchmark_of_the_wire_reports_each_case(capsys: pytest.CaptureFixture[str]) -> None:
     options = ["-format", "json", "-seconds", "0.0001", "-filter", "ping"]
     assert timing.main("wire", wire.cases, options) == 0

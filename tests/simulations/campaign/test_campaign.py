@@ -22,6 +22,8 @@ from tests import ROOT
 from tests.support.effort import sample
 from tests.support.shared import once
 
+pytestmark = pytest.mark.slow
+
 MINUTES = 5.0
 LARGE = 32
 LARGE_MINUTES = sample(1.0, nightly=MINUTES)
@@ -52,8 +54,8 @@ def result_of(tmp_path_factory):
     return lambda seed: once(tmp_path_factory, f"pool-{seed}", lambda: run(seed))
 
 
+@pytest.mark.search(seed=[0, 1, 3, 6, 8, 10, 11])
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.timeout(600)  # for the largest pool, on a slow core that three workers share
 @pytest.mark.parametrize("seed", [seed for seeds in BATCHES.values() for seed in seeds])
 def test_g01_a_pool_keeps_every_invariant_and_recovers_from_faults(seed, result_of):
@@ -62,7 +64,7 @@ def test_g01_a_pool_keeps_every_invariant_and_recovers_from_faults(seed, result_
     assert not result.violations, "\n".join([result.replay, *result.violations[:3], *result.trace])
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 @pytest.mark.timeout(900)  # alone, it runs all its seeds
 @pytest.mark.parametrize("first", BATCHES)
@@ -74,18 +76,16 @@ def test_g01_twenty_pools_meet_every_fault(first, result_of):
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 
+@pytest.mark.search(seed=[20])
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [20, 21, 22, 23])
 def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):
-    """The quick tier's sample."""
     result = run_seed(seed, 1.0)
 
     assert result.violations == [], result.replay
     assert result.node_seconds > 60
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: bug.name)
 def test_g02_every_planted_bug_is_caught(bug: Planted) -> None:
     seeds, violation = hunt(bug, seeds=10)
@@ -102,10 +102,11 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
     assert caught >= {f"E{n}" for n in (*range(1, 9), 14)}  # the others: test_deployments.py
 
 
-@pytest.mark.slow
+@pytest.mark.search(count=[3])
+@pytest.mark.parametrize("count", [3, 20])
 @pytest.mark.timeout(480)  # three runs of the seeds
-def test_g05_twenty_seeds_give_the_same_traces_in_every_process() -> None:
-    seeds = [seed for seed in range(30) if plan_of(seed, 0.5)[0].nodes <= 8][:20]
+def test_g05_seeds_give_the_same_traces_in_every_process(count: int) -> None:
+    seeds = [seed for seed in range(30) if plan_of(seed, 0.5)[0].nodes <= 8][:count]
     code = (
         "from simulations.campaign.campaign import run_seed\n"
         f"print(*(run_seed(seed, 0.5).digest for seed in {seeds}))"
@@ -119,7 +120,7 @@ def test_g05_twenty_seeds_give_the_same_traces_in_every_process() -> None:
             cwd=ROOT, capture_output=True, text=True, timeout=200, check=True,
         )  # fmt: skip
         assert answer.stdout.split() == here, hash_seed
-    assert len(set(here)) == len(seeds) == 20
+    assert len(set(here)) == len(seeds) == count
 
 
 def test_adding_loss_does_not_change_other_packet_delays() -> None:
@@ -137,7 +138,6 @@ def test_adding_loss_does_not_change_other_packet_delays() -> None:
 # The command
 
 
-@pytest.mark.slow
 def test_a_campaign_reports_and_ends_with_status_0(capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["campaign", "--replay", "3", "--minutes", "0.5"])
 
@@ -148,7 +148,6 @@ def test_a_campaign_reports_and_ends_with_status_0(capsys: pytest.CaptureFixture
     assert "trace " in output
 
 
-@pytest.mark.slow
 def test_a_short_campaign_succeeds_and_says_in_words_what_it_did_not_cover(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -161,7 +160,6 @@ def test_a_short_campaign_succeeds_and_says_in_words_what_it_did_not_cover(
     assert "packets_lost" not in output
 
 
-@pytest.mark.slow
 def test_a_campaign_long_enough_for_every_fault_fails_when_one_never_happened(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -173,7 +171,6 @@ def test_a_campaign_long_enough_for_every_fault_fails_when_one_never_happened(
     assert "FAILED: in a campaign of this length" in capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_ctrl_c_stops_a_parallel_campaign_and_skips_pending_seeds() -> None:
     terminal, other_end = os.openpty()  # progress appears sooner on a terminal
     process = subprocess.Popen(
@@ -194,7 +191,6 @@ def test_ctrl_c_stops_a_parallel_campaign_and_skips_pending_seeds() -> None:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-@pytest.mark.slow
 def test_sigterm_ends_the_workers_too() -> None:
     terminal, other_end = os.openpty()
     process = subprocess.Popen(
@@ -216,7 +212,6 @@ def test_sigterm_ends_the_workers_too() -> None:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-@pytest.mark.slow
 def test_a_failing_seed_tells_how_to_replay_it(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -258,7 +253,6 @@ def test_replay_command_reproduces_a_plan_file_failure(
     assert capsys.readouterr().out == output
 
 
-@pytest.mark.slow
 def test_single_run_reports_progress() -> None:
     told: list[str] = []
 
@@ -267,7 +261,6 @@ def test_single_run_reports_progress() -> None:
     assert told == [*(f"second {n} of 12" for n in range(12)), "waiting for calm"]
 
 
-@pytest.mark.slow
 def test_a_seed_is_replayed_at_exactly_its_length() -> None:
     minutes = 0.2 + 1 / 30
     replay = run_seed(3, minutes).replay
@@ -275,7 +268,6 @@ def test_a_seed_is_replayed_at_exactly_its_length() -> None:
     assert float(replay.rpartition(" ")[2]) == minutes
 
 
-@pytest.mark.slow
 def test_a_campaign_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     main(["campaign", "--seeds", "2", "--minutes", "0.2", "--jobs", "2", "--json"])
 
@@ -284,7 +276,6 @@ def test_a_campaign_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert set(report["missing"]) <= set(COVERAGE)
 
 
-@pytest.mark.slow
 def test_the_plan_of_a_seed_runs_from_a_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -331,14 +322,12 @@ def test_bad_usage_says_what_is_wrong_and_ends_with_status_2(
     assert said in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_scale_prints_its_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["scale", "--nodes", "30", "--seconds", "0.5", "--idle"]) == 0
 
     assert "idle node-seconds per CPU second" in capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_scale_says_what_died_beside_its_figures(capsys):
     assert main(["scale", "--nodes", "3", "--seconds", "0.1", "--json"]) == 0
 

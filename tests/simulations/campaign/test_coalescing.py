@@ -12,10 +12,11 @@ from simulations.plans.plan import Plan, Step
 from simulations.world.watch import Watch
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 SERF = {"coalesce_period": 3, "quiescent_period": 1}
 
 
-@pytest.mark.slow
 def test_a_plan_without_faults_passes(tmp_path, capsys):
     path = tmp_path / "plan.toml"
     path.write_text("seconds = 5\nsettings = { coalesce_period = 3, quiescent_period = 1 }\n")
@@ -24,7 +25,6 @@ def test_a_plan_without_faults_passes(tmp_path, capsys):
     assert "not checked" not in capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_the_calm_phase_still_runs():
     result = run_plan(Plan(nodes=3, seconds=5, settings=SERF), 1)
 
@@ -32,7 +32,6 @@ def test_the_calm_phase_still_runs():
     assert {"L1", "L4", "L5", "L9"} <= result.times.keys()
 
 
-@pytest.mark.slow
 def test_s18_a_return_and_a_failure_in_one_burst_are_no_failure_after_a_leave():
     steps = (
         Step(at=1, do="leave", nodes="node-002"),
@@ -61,21 +60,18 @@ def test_an_impossible_sequence_of_events_is_still_caught(invariant, kinds):
     assert [found.invariant for found in watch.violations] == [invariant]
 
 
-@pytest.mark.slow
 def test_l4_allows_for_a_long_period():
     settings = {"coalesce_period": 100, "quiescent_period": 100}
 
     assert run_plan(Plan(nodes=4, seconds=5, settings=settings), 1).violations == []
 
 
-@pytest.mark.slow
 def test_l2_allows_for_the_late_failure_of_a_moved_members_old_address():
     settings = SERF | {"tags": {"id": "1"}}
 
     assert run_plan(Plan(nodes=4, seconds=5, settings=settings), 2).violations == []
 
 
-@pytest.mark.slow
 def test_l2_seed_34_a_member_moves_just_before_the_calm_phase():
     plan, _ = plan_of(34, 2)
     settings = plan.settings | {"coalesce_period": 10, "quiescent_period": 10}

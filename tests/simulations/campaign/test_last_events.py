@@ -9,6 +9,8 @@ from simulations.campaign.checkers.deliveries import Deliveries
 from simulations.world.watch import Watch
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def world():

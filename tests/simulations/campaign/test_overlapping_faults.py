@@ -11,6 +11,8 @@ from simulations.cluster.virtual import run_virtual
 from simulations.plans.plan import Plan
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 NODE = "node-001"
 
 
@@ -67,21 +69,18 @@ each_fault = pytest.mark.parametrize(
 )
 
 
-@pytest.mark.sampled
 @each_fault
 def test_overlapping_faults_combine(step, read, none, one, two):
     found = states(read, {**step, "at": 1, "seconds": 2}, {**step, "at": 2, "seconds": 3})
     assert found == [none, one, two, one, one, none]
 
 
-@pytest.mark.sampled
 @each_fault
 def test_a_fault_may_start_as_another_ends(step, read, none, one, two):
     found = states(read, {**step, "at": 1, "seconds": 2}, {**step, "at": 3, "seconds": 2})
     assert found == [none, one, one, one, one, none]
 
 
-@pytest.mark.sampled
 @each_fault
 def test_a_fault_follows_its_node_until_heal(step, read, none, one, two):
     restart = {"at": 2, "do": "restart", "nodes": NODE, "new_address": True}
@@ -105,7 +104,6 @@ def test_heal_ends_poison():
     assert 0 < sent[2] == sent[-1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step", "why"),
     [

@@ -12,6 +12,8 @@ from simulations.plans.plan import Plan, PlanError
 from simulations.world.network import Weather
 from simulations.world.world import World
 
+pytestmark = pytest.mark.slow
+
 A, B, C = "node-000", "node-001", "node-002"
 
 
@@ -78,7 +80,6 @@ def test_a_link_waits_for_a_stopped_node_and_follows_it_to_a_new_address():
     assert set(delays(world_with(*steps), A, C)) == {0.25}
 
 
-@pytest.mark.sampled
 def test_each_link_counts_its_own_packets():
     plan = plan_of(link(C, seconds=5), link(B, at=1.2345, seconds=1e-6), link(A, 0.01, at=6))
     record = run_virtual(plan, 1)
@@ -93,7 +94,6 @@ def test_a_link_around_all_nodes_is_refused():
         check_effects(plan_of(link("all")))
 
 
-@pytest.mark.sampled
 def test_a_link_that_turns_out_to_have_one_side_fails():
     plan = plan_of({"at": 0, "do": "leave", "nodes": C}, link("first:2", at=9))
     (problem,) = run_virtual(plan, 1).problems

@@ -13,6 +13,8 @@ from simulations.campaign.stories.witness import Witness
 from simulations.selftest.planted.hunt import planted
 from simulations.selftest.planted.stories import DIALED, STORY_BUGS
 
+pytestmark = pytest.mark.slow
+
 
 class Court:
     """A witness of the members a and b, which have met at time 0."""
@@ -117,20 +119,17 @@ def words_of(node):
     return set(ast.unparse(node).replace(".", " ").split())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("bug", STORY_BUGS, ids=lambda bug: bug.name)
 def test_g02_the_story_of_a_planted_bug_passes_without_it(bug):
     assert bug.run(1) == []
 
 
-@pytest.mark.slow
 def test_g05_a_story_has_one_history():
     story = story_of(2)
 
     assert play(story, 2) == play(story, 2)
 
 
-@pytest.mark.slow
 def test_a_failed_story_fails_its_seed_and_is_shortened(monkeypatch, capsys, tmp_path):
     for module in ("campaign.campaign", "commands.campaign"):
         monkeypatch.setattr(f"simulations.{module}.story_of", lambda _seed: DIALED)

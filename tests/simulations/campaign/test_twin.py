@@ -13,11 +13,12 @@ from simulations.local.agent import FAILED
 from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 PLANS = sorted(path.stem for path in (ROOT / "simulations" / "plans").glob("*.toml"))
 PLANS = [name for name in PLANS if not Plan.find(name).is_baseline]  # tests/docs/test_papers.py
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", PLANS)
 def test_bundled_plans_are_valid_for_processes_and_converge_in_virtual_time(
     name: str,
@@ -37,7 +38,6 @@ def test_bundled_plans_are_valid_for_processes_and_converge_in_virtual_time(
     assert {(one.step, one.met) for one in record.verdicts} == {(one, True) for one in expectations}
 
 
-@pytest.mark.slow
 def test_seed_determines_the_history() -> None:
     plan = Plan.find("kill-and-pause")
     first, again, other = (run_virtual(plan, seed).changes for seed in (1, 1, 2))
@@ -45,7 +45,6 @@ def test_seed_determines_the_history() -> None:
     assert first != other
 
 
-@pytest.mark.slow
 def test_event_delay_scales_with_the_given_latency() -> None:
     plan = Plan.parse({"nodes": 10, "seconds": 20, "steps": [{"at": at, "do": "fire", "nodes": "random:1"} for at in range(1, 16)]})  # fmt: skip
     fast, slow = (figures([run_virtual(plan, 1, one_way=way)]) for way in (0.001, 0.02))
@@ -54,7 +53,6 @@ def test_event_delay_scales_with_the_given_latency() -> None:
     assert 10 < slow["event at a node, s"] / fast["event at a node, s"] < 40
 
 
-@pytest.mark.slow
 def test_partition_fails_only_nodes_on_the_other_side() -> None:
     record = run_virtual(Plan.find("partition-and-heal"), seed=3)
     small = {f"node-{n:03}" for n in range(3)}

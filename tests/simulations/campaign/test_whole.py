@@ -1,11 +1,8 @@
 """L12 allows for the time in which a name stays reserved at its old address."""
 
-import pytest
-
 from simulations.__main__ import main
 
 
-@pytest.mark.slow
 def test_l12_a_node_whose_only_peer_has_moved_is_alone_until_the_name_is_free(tmp_path):
     plan = tmp_path / "plan.toml"
     plan.write_text("""

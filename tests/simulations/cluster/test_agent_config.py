@@ -101,7 +101,6 @@ def test_copies_in_another_folder_find_the_file_and_the_handlers(tmp_path):
         assert (copy, copy.folder) == (plan, tmp_path / "plans")
 
 
-@pytest.mark.slow
 def test_sweep_repeats_its_runs_if_the_file_has_changed(tmp_path):
     digests = set()
     for config in ({}, {"event_handlers": ["true"]}):
@@ -112,7 +111,6 @@ def test_sweep_repeats_its_runs_if_the_file_has_changed(tmp_path):
     assert len(digests) == 2
 
 
-@pytest.mark.slow
 def test_handlers_run_beside_the_plan_and_their_failures_are_reported(tmp_path):
     home = tmp_path / "plans"
     handlers = [
@@ -146,7 +144,6 @@ def test_handlers_run_beside_the_plan_and_their_failures_are_reported(tmp_path):
     assert status_of(int((home / "pid").read_text()))[0] in b"XZ"
 
 
-@pytest.mark.slow
 def test_only_a_check_that_cannot_be_started_is_reported(tmp_path):
     scripts = {
         "fails": ["sh", "-c", "echo cannot run a query: no leader; exit 2"],
@@ -169,7 +166,6 @@ def test_only_a_check_that_cannot_be_started_is_reported(tmp_path):
     assert [warning for warning in report["warnings"] if "handler" in warning] == []
 
 
-@pytest.mark.slow
 def test_later_node_runs_the_retained_event(tmp_path):
     handlers = ["latest:kept=touch kept-$GOSSIP_NODE"]
     has_run = ["sh", "-c", "test -e kept-node-001"]

@@ -66,7 +66,6 @@ async def test_a_wrong_command_is_told_what_to_type(tmp_path, line, answer):
     assert answer in str(refusal.value)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("wan", [False, True])
 async def test_a_partition_names_a_member_that_connects_both_sides(tmp_path, monkeypatch, wan):
     require_own_sockets()
@@ -100,7 +99,6 @@ async def test_a_partition_says_that_it_could_not_look_for_other_members(tmp_pat
     assert "No agent listed its members" in answer
 
 
-@pytest.mark.slow
 async def test_a_rollout_is_not_shown_again_when_the_first_agent_dies(tmp_path, port):
     async with on_a_terminal(demo(port, "-n", "2", "--interactive"), tmp_path) as terminal:
         await terminal.shows(READY)
@@ -122,7 +120,6 @@ async def test_a_rollout_is_not_shown_again_when_the_first_agent_dies(tmp_path, 
         assert "event deploy" not in await terminal.shows("event later")
 
 
-@pytest.mark.slow
 async def test_the_demo_ends_when_its_agents_are_killed_from_outside(tmp_path, port):
     async with on_a_terminal(demo(port, "-n", "1", "--interactive"), tmp_path) as terminal:
         printed = await terminal.shows(READY)
@@ -133,7 +130,6 @@ async def test_the_demo_ends_when_its_agents_are_killed_from_outside(tmp_path, p
         assert await terminal.process.wait(30) == 0
 
 
-@pytest.mark.slow
 async def test_the_demo_follows_past_a_paused_agent_and_outlives_all_agents(tmp_path, port):
     async with on_a_terminal(demo(port, "-n", "2", "--interactive"), tmp_path) as terminal:
         await terminal.shows(READY)
@@ -217,7 +213,6 @@ async def test_in_the_background_the_demo_runs_on_and_leaves_the_input_to_the_sh
         await terminal.process.wait(30)
 
 
-@pytest.mark.slow
 def test_commands_from_a_pipe_are_answered_and_the_demo_ends_with_its_last_agent(port):
     done = subprocess.run(
         demo(port, "-n", "1", "--interactive", "--json"),
@@ -231,7 +226,6 @@ def test_commands_from_a_pipe_are_answered_and_the_demo_ends_with_its_last_agent
     assert steps[-3:] == ["command_refused", "command_done", "ended"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("ending", "flags"),
     [("", ["--interactive"]), ("EXIT=1", ["--exit"]), ("</dev/null", []), ("| cat", [])],

@@ -11,6 +11,8 @@ from simulations.cluster.capacity import explaining_shortage
 from tests import ROOT
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
+pytestmark = pytest.mark.slow
+
 LATE = TimeoutError("not within 60 s: node-001 answers")
 KILLED = RuntimeError("node-001 ended with status -9 instead of starting")
 PLENTY = {

@@ -21,6 +21,8 @@ from simulations.reports import plots
 from tests.support.pages import blocks, section
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
+pytestmark = pytest.mark.slow
+
 FIRE = {"at": 1, "do": "fire", "nodes": "node-000", "name": "deploy"}
 KEPT = {"at": 19, "do": "expect", "nodes": "all", "event": "deploy", "label": "kept"}
 
@@ -63,7 +65,6 @@ def test_shortening_tells_when_the_failure_does_not_repeat_or_the_bound_ends_it(
     assert (bounded.runs, bounded.exhausted, bounded.items) == (3, True, (0, 1, 2, 3, 4))
 
 
-@pytest.mark.slow
 def test_drawn_faults_stay_in_their_window_and_on_their_nodes():
     seen = set()
     for seed in range(200):
@@ -83,7 +84,6 @@ def test_no_partition_is_drawn_when_the_other_side_may_be_stopped():
 
 
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
     plan = Plan.parse({"nodes": 3, "seconds": 45, "chaos": {"faults": ["kill", "restart"]}, "steps": [
@@ -162,7 +162,6 @@ def test_no_border_is_drawn_when_the_other_datacenter_may_be_stopped():
     assert not draw(1, ["east-0", "west-0"], ["border"], 0, 60, spared=[("west-0", 0, 60)])
 
 
-@pytest.mark.slow
 def test_a_dead_machine_is_found_and_shrunk_in_virtual_time(tmp_path, capsys):
     alive = {"at": 0, "do": "expect", "nodes": "node-000", "alive": "all", "throughout": 40}
     chaos = {"faults": ["machine"], "nodes": "last:2"}
@@ -216,7 +215,6 @@ def test_a_written_plan_loads_as_the_same_plan_with_the_same_folder(tmp_path):
     assert loaded.folder.resolve() == tmp_path.resolve()
 
 
-@pytest.mark.slow
 def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_path, capsys):
     (text,) = blocks("toml", section("reference/plans", "Chaos"))
     (tmp_path / "chaos.toml").write_text(text)
@@ -238,7 +236,6 @@ def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_pat
     assert main([command, str(folder / "drawn.toml"), *seed]) == 1
 
 
-@pytest.mark.slow
 def test_seeds_that_pass_count_their_faults_and_remove_an_earlier_result(tmp_path, capsys):
     (tmp_path / "smallest.toml").write_text("old")
     path = saved(tmp_path, chaos={"faults": ["kill", "partition"]})
@@ -277,7 +274,6 @@ def test_the_lowest_failing_seed_is_the_first_failure_in_any_order(monkeypatch):
     assert on_all_cores(str, range(5), 2, str, fail_fast=True) == ["", "", "bad"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("then", "status", "text"),
     [(None, 1, "The failure did not repeat"), (KeyboardInterrupt, 130, "Its faults:")],
@@ -307,7 +303,6 @@ def test_a_failure_is_reported_when_shortening_finds_nothing(  # noqa: PLR0917
     assert not (tmp_path / "reports/cluster/smallest.toml").exists()
 
 
-@pytest.mark.slow
 def test_a_program_that_keeps_a_stale_pid_file_is_shortened_to_one_restart(tmp_path):
     (tmp_path / "app.sh").write_text(
         'cd "$GOSSIP_FOLDER"; test -e pid || echo $$ > pid; exec sleep 600'

@@ -36,7 +36,6 @@ async def test_agents_join_and_an_event_fired_at_one_arrives_at_all(
         await gossip_cluster.until(listed, within=10, what=f"the event is at {name}")
 
 
-@pytest.mark.slow
 async def test_r35_a_cluster_runs_on_ipv6() -> None:
     require_ipv6()
     async with LocalCluster(2, host="::1") as cluster:
@@ -46,7 +45,6 @@ async def test_r35_a_cluster_runs_on_ipv6() -> None:
         assert (await stays.members())[leaves.name] == LEFT
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(kind="processes", nodes=2)
 async def test_an_agent_that_left_is_shown_as_left_and_comes_back_after_a_restart(
     gossip_cluster: ProcessCluster,
@@ -81,7 +79,6 @@ async def test_killed_agent_rejoins_from_its_snapshot() -> None:
         assert await eventually(listed, within=10, what="the event it missed") == [event]
 
 
-@pytest.mark.slow
 async def test_an_agent_that_left_comes_back_by_itself_with_rejoin() -> None:
     async with LocalCluster(2, arguments=["-rejoin"]) as cluster:
         stays, leaves = cluster.agents
@@ -93,7 +90,6 @@ async def test_an_agent_that_left_comes_back_by_itself_with_rejoin() -> None:
         await cluster.complete(within=10)
 
 
-@pytest.mark.slow
 @pytest.mark.gossip_cluster(kind="processes")
 async def test_a_killed_agent_is_detected_by_the_running_ones(
     gossip_cluster: ProcessCluster,
@@ -180,7 +176,6 @@ async def test_make_run_exit_shows_the_cluster_and_succeeds() -> None:
     assert "done" in steps
 
 
-@pytest.mark.slow
 async def test_make_run_with_a_taken_port_says_what_to_do() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
@@ -192,7 +187,6 @@ async def test_make_run_with_a_taken_port_says_what_to_do() -> None:
     assert "HTTP_PORT=" in errors
 
 
-@pytest.mark.slow
 async def test_interrupting_make_run_ends_every_agent() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -267,7 +261,6 @@ async def test_make_run_rolls_out_a_version_and_stops_at_a_broken_one(tmp_path) 
         await finished(child)
 
 
-@pytest.mark.slow
 async def test_interrupting_with_exit_flag_returns_130() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -286,7 +279,6 @@ def exists(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-@pytest.mark.slow
 async def test_following_shows_a_killed_agent_and_a_fired_event() -> None:
     with Ports() as ports:
         port = ports.take()

@@ -12,6 +12,8 @@ from simulations.cluster.results.story import lanes
 from simulations.local.agent import FAILED
 from simulations.reports.plots import figure_of
 
+pytestmark = pytest.mark.slow
+
 
 def beside_a_program():
     record = Record("processes")
@@ -75,7 +77,6 @@ def test_an_expectation_is_complete_once_every_node_has_met_it(until, met, secon
     assert completions(record) == {0: seconds}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_program", [True, False])
 def test_the_marks_of_events_cover_no_state(has_program):
     record = burst(29.5)

@@ -20,6 +20,8 @@ from simulations.local.wait import eventually
 from tests.simulations.cluster.test_cluster import demo, finished
 lazy from simulations.cluster import LocalAgent
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def datacenters() -> AsyncIterator[LocalDatacenters]:
@@ -66,7 +68,6 @@ async def test_a_server_that_joins_the_lan_is_brought_into_the_wan_pool(
         await eventually(shown, within=10, what=f"{agent.name} sees {name}")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("role", ["server", "client"])
 async def test_an_event_for_another_datacenter_arrives_there_and_only_there(
     datacenters: LocalDatacenters, role: str
@@ -96,7 +97,6 @@ async def test_an_event_for_an_unknown_datacenter_says_that_there_is_no_path(
             await agent.fire("deploy", dc="dc9")
 
 
-@pytest.mark.slow
 async def test_a_graceful_leave_is_left_in_both_pools(datacenters: LocalDatacenters) -> None:
     (here, _), (leaves, client) = (cluster.agents for cluster in datacenters.clusters)
 
@@ -107,7 +107,6 @@ async def test_a_graceful_leave_is_left_in_both_pools(datacenters: LocalDatacent
     assert await here.datacenters() == ["dc1"]
 
 
-@pytest.mark.slow
 async def test_a_signal_leaves_or_stops_in_both_pools_alike(datacenters: LocalDatacenters) -> None:
     (here, _), (server, _) = (cluster.agents for cluster in datacenters.clusters)
 
@@ -118,7 +117,6 @@ async def test_a_signal_leaves_or_stops_in_both_pools_alike(datacenters: LocalDa
     assert await here.datacenters() == ["dc1", "dc2"]
 
 
-@pytest.mark.slow
 async def test_one_rotation_moves_the_keys_of_all_datacenters(tmp_path: Path) -> None:
     old, new = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
     key_file = tmp_path / "key.json"
@@ -152,7 +150,6 @@ async def test_one_rotation_moves_the_keys_of_all_datacenters(tmp_path: Path) ->
     assert kept == [[new]] * 6
 
 
-@pytest.mark.slow
 async def test_r24_s12_a_thousand_cross_joins_mix_nothing(datacenters: LocalDatacenters) -> None:
     """Every agent repeatedly tries to join every pool that it does not belong to."""
     agents = [agent for cluster in datacenters.clusters for agent in cluster.agents]
@@ -188,7 +185,6 @@ def wrong_joins(datacenters: LocalDatacenters) -> Any:
                         yield agent, target.gossip, True
 
 
-@pytest.mark.slow
 async def test_make_run_with_datacenters_shows_them_and_succeeds() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -213,7 +209,6 @@ async def test_make_run_with_datacenters_shows_them_and_succeeds() -> None:
     assert "done" in steps
 
 
-@pytest.mark.slow
 async def test_following_datacenters_shows_events_of_each() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -231,7 +226,6 @@ async def test_following_datacenters_shows_events_of_each() -> None:
     assert child.returncode == 0
 
 
-@pytest.mark.slow
 async def test_too_many_agents_are_refused() -> None:
     child = await demo("--datacenters", "20", "-n", "6")
     _, errors = await finished(child)
@@ -239,7 +233,6 @@ async def test_too_many_agents_are_refused() -> None:
     assert "-n 6 is not between 1 and 5, 100 agents in all" in errors
 
 
-@pytest.mark.slow
 async def test_the_command_line_asks_for_the_wan_pool(datacenters: LocalDatacenters) -> None:
     (server, client), _ = (cluster.agents for cluster in datacenters.clusters)
 

@@ -199,7 +199,6 @@ def test_the_timeout_of_a_leave_survives_writing_the_plan(given, seconds):
     assert step.to_dict().keys() == leave.keys()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("by_a_join", [False, True])
 def test_a_stop_that_turns_into_a_kill_is_reported(tmp_path, by_a_join):
     def program(node, on_term):

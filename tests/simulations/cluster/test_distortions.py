@@ -17,6 +17,8 @@ from simulations.plans.plan import Plan
 from simulations.sweep.caveats import caveats
 from tests.support.pages import blocks, page
 
+pytestmark = pytest.mark.slow
+
 JOINS = "still gossiping their joins"
 
 
@@ -41,7 +43,6 @@ def printed(folder, capsys, command, *options, status=0, **plan):
     return capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_an_event_behind_the_joins_is_named_even_in_a_small_pool():
     figures, of_run, of_sweep = outcome(fire(0), nodes=10)
 
@@ -50,7 +51,6 @@ def test_an_event_behind_the_joins_is_named_even_in_a_small_pool():
     assert "event_all_s" in of_sweep
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("at", "joined"), [(0, True), (4, False)])
 def test_each_cure_gives_the_time_of_a_settled_pool(at, joined):
     figures, *warnings = outcome(fire(at), nodes=20, joined=joined)
@@ -59,14 +59,12 @@ def test_each_cure_gives_the_time_of_a_settled_pool(at, joined):
     assert warnings == ["", ""]
 
 
-@pytest.mark.slow
 def test_the_plans_own_backlog_is_not_blamed_on_the_joins():
     _, *warnings = outcome(fire(0, count=50), fire(0.1), nodes=6, joined=True)
 
     assert warnings == ["", ""]
 
 
-@pytest.mark.slow
 def test_only_a_sweep_shows_traffic_and_warns_of_it():
     _, of_run, of_sweep = outcome(nodes=10, seconds=30)
 
@@ -74,7 +72,6 @@ def test_only_a_sweep_shows_traffic_and_warns_of_it():
     assert "the traffic may be too high" in of_sweep
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["kill-and-pause", "partition-and-heal", "swim-spread", "guide", "tutorial"]
 )
@@ -92,7 +89,6 @@ def test_the_plans_of_the_guide_get_no_warning(tmp_path, name):
     assert JOINS not in " ".join(caveats(plan, record))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("rates", "warns"), [([0.79], False), ([0.8], True), ([0.6, 0.6], True)])
 def test_a_heavy_loss_at_a_node_is_said_to_spare_tcp(rates, warns):
     _, *warnings = outcome(*({"at": 2, "do": "loss", "nodes": "last:1", "rate": r} for r in rates))
@@ -100,7 +96,6 @@ def test_a_heavy_loss_at_a_node_is_said_to_spare_tcp(rates, warns):
     assert ["spares TCP" in text for text in warnings] == [warns, warns]
 
 
-@pytest.mark.slow
 def test_a_loss_with_to_fails_the_node_as_on_real_agents():
     loss = {"at": 2, "do": "loss", "nodes": "all", "to": "last:1", "rate": 1}
 
@@ -110,7 +105,6 @@ def test_a_loss_with_to_fails_the_node_as_on_real_agents():
     assert not of_run
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("at", "has_time"), [(1.5, True), (15, False)])
 def test_a_force_leave_has_a_time_only_while_the_member_seems_alive(at, has_time):
     steps = [
@@ -126,7 +120,6 @@ def test_a_force_leave_has_a_time_only_while_the_member_seems_alive(at, has_time
     assert "0.00" not in followed
 
 
-@pytest.mark.slow
 def test_the_verdict_names_a_wrong_view(tmp_path, capsys):
     steps = [{"at": 2, "do": "kill", "nodes": "last:1", "machine": True}]
     settings = {"probe_interval": 10, "suspicion_mult": 20}
@@ -137,7 +130,6 @@ def test_the_verdict_names_a_wrong_view(tmp_path, capsys):
     assert "node-003 still showed node-004 alive" in failure
 
 
-@pytest.mark.slow
 def test_a_sweep_shows_lost_events_first_and_appends_the_wan_columns(tmp_path, capsys):
     steps = [
         {"at": 1, "do": "partition", "nodes": "first:1"},

@@ -119,7 +119,6 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     assert list((scratch / "tmp").iterdir()) == []
 
 
-@pytest.mark.slow
 def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None:
     plan = a_plan(
         {"at": 0.1, "do": "ask", "nodes": "first:1", "name": "uptime"},

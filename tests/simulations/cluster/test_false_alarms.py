@@ -1,7 +1,5 @@
 """A report counts the false alarms that some node raised, and names their members."""
 
-import pytest
-
 from simulations.cluster.results.alarms import false_alarms
 from simulations.cluster.results.comparison import Comparison
 from simulations.cluster.results.datacenters import DatacentersRecord
@@ -190,7 +188,6 @@ def test_a_comparison_names_the_members_of_each_side():
     assert [one["member"] for one in document.data["simulator_false_alarms"]] == [A]
 
 
-@pytest.mark.slow
 def test_both_sides_of_a_simulated_partition_are_named():
     plan, record = simulated({"at": 1, "do": "partition", "nodes": C, "seconds": 20})
 

@@ -12,7 +12,7 @@ from tests import ROOT
 from tests.support.prerequisites import require_machines, require_namespaces, require_tun
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
-pytestmark = [pytest.mark.system, pytest.mark.slow]
+pytestmark = pytest.mark.system
 
 A, B = "node-000", "node-001"
 PYTHON = [sys.executable, "-S", "-c"]

@@ -28,6 +28,8 @@ from simulations.local.agent import FAILED
 from simulations.plans.plan import Plan
 from simulations.reports.page import html
 
+pytestmark = pytest.mark.slow
+
 A, B, C = "node-000", "node-001", "node-002"
 CUT_OFF = {"at": 1, "do": "partition", "nodes": C, "seconds": 9}
 FIRE = {"at": 2, "do": "fire", "nodes": A, "name": "deploy"}
@@ -189,7 +191,7 @@ def test_the_steps_show_their_rate_time_and_kind():
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize("on_processes", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("on_processes", [False, True])
 def test_a_payload_is_expected_and_a_query_names_the_silent_node(on_processes):
     expect = {"at": 0, "do": "expect", "nodes": B, "event": "deploy"}
     steps = [
@@ -368,7 +370,6 @@ def counted(world):
 
 
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_figures_equal_a_count_from_the_nodes(seed, monkeypatch):
     worlds = []
@@ -402,7 +403,6 @@ def test_numbers_in_the_page_are_aligned_like_their_heading():
         assert cell in page
 
 
-@pytest.mark.slow
 def test_real_agents_take_names_with_slashes():
     steps = [{"at": 0, "do": do, "nodes": A, "name": "a//b"} for do in ("fire", "ask")]
 

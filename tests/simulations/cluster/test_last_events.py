@@ -14,6 +14,8 @@ from simulations.local.program import earlier_log
 from simulations.plans.plan import Plan
 from tests.support.prerequisites import require_own_sockets
 
+pytestmark = pytest.mark.slow
+
 
 def cut_off(name, *steps, seconds=8, end="leave", **fields):
     """Return a plan in which a node fires and ends in a partition that lasts for `seconds`."""
@@ -38,7 +40,7 @@ def only_event(record):
     return event, record.lives[event.by][0]
 
 
-ENGINES = pytest.mark.parametrize("plan", [core, pytest.param(agents, marks=pytest.mark.slow)])
+ENGINES = pytest.mark.parametrize("plan", [core, agents])
 
 
 @ENGINES
@@ -76,7 +78,6 @@ def test_a_kill_hands_nothing_over_and_passes(plan, monkeypatch):
     assert (begun, life.exited, undelivered(record), record.problems) == ([], None, 0, [])
 
 
-@pytest.mark.slow
 def test_a_loss_that_a_real_agent_logs_passes(monkeypatch):
     require_own_sockets()
     # A namespace would take pytest's own process with it.
@@ -88,7 +89,6 @@ def test_a_loss_that_a_real_agent_logs_passes(monkeypatch):
     assert (life.has_reported_loss, undelivered(record), record.problems) == (True, 0, [])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "step",
     [

@@ -159,7 +159,6 @@ def test_namespaces_are_used_where_they_work(tmp_path):
     assert SAID not in done.stdout
 
 
-@pytest.mark.slow
 def test_the_trial_of_namespaces_works_while_sigchld_is_ignored():
     script = (
         "import signal; signal.signal(signal.SIGCHLD, signal.SIG_IGN);"

@@ -14,6 +14,8 @@ from simulations.cluster.results.record import Record
 from simulations.cluster.workload import runner
 from simulations.plans.plan import Plan
 
+pytestmark = pytest.mark.slow
+
 HEAL = 4
 KEYS = {"write": ["true"], "read": ["true"], "rate": 1, "read_rate": 1}
 VERDICTS = {
@@ -115,8 +117,8 @@ def failures(monkeypatch):
     loop.close()
 
 
-@pytest.mark.sampled
-@pytest.mark.parametrize("seeds", [10, pytest.param(1000, marks=pytest.mark.slow)])
+@pytest.mark.search(seeds=[10])
+@pytest.mark.parametrize("seeds", [10, 1000])
 @pytest.mark.parametrize("kind", VERDICTS)
 def test_a_model_store_gets_its_verdict(failures, kind, seeds):
     for seed in range(seeds):

@@ -55,7 +55,6 @@ def test_a_run_that_ends_on_the_old_address_passes_but_claims_no_agreement():
         assert "showed exactly" not in text
 
 
-@pytest.mark.slow
 def test_the_time_until_the_new_address_stays_with_its_step():
     delay = {"at": 3, "do": "delay", "delay": 0.001, "seconds": 1}
     plan, record = simulated(MOVE, delay, seconds=90)

@@ -17,6 +17,8 @@ from tests.simulations.cluster.test_figures import A, B, C, made_up
 from tests.simulations.cluster.test_true_figures import MISSING, SKIPS_AN_EVENT
 from tests.simulations.cluster.test_verdicts import junit, plan_data, saved
 
+pytestmark = pytest.mark.slow
+
 ON_THE_OTHERS = {"at": 3, "do": "expect", "nodes": [A, B], "event": "deploy", "within": 2}
 BLINK = {"at": 2.0001, "seconds": 0.0001}
 FAULTS = {
@@ -68,7 +70,6 @@ def failure_of(tmp_path, capsys, monkeypatch):
     return failure_of
 
 
-@pytest.mark.slow
 def test_a_missing_event_fails_everywhere(failure_of):
     failure = failure_of(*SKIPS_AN_EVENT)
 
@@ -76,17 +77,14 @@ def test_a_missing_event_fails_everywhere(failure_of):
     assert 'follow the fire with an "expect" step whose "event" is its name' in failure
 
 
-@pytest.mark.slow
 def test_the_advised_expectation_allows_the_loss_everywhere(failure_of):
     assert not failure_of(*SKIPS_AN_EVENT, ON_THE_OTHERS)
 
 
-@pytest.mark.slow
 def test_a_fault_without_a_packet_fails_everywhere(failure_of):
     assert "add allow_no_packets = true to the step" in failure_of(FAULTS["partition"] | BLINK)
 
 
-@pytest.mark.slow
 def test_the_advised_key_allows_that_everywhere(failure_of, tmp_path):
     assert not failure_of(FAULTS["partition"] | BLINK | {"allow_no_packets": True})
 
@@ -94,7 +92,6 @@ def test_the_advised_key_allows_that_everywhere(failure_of, tmp_path):
     assert data["no_effect"] == ["steps[0] (partition at 2.0001 s) touched no packet"]
 
 
-@pytest.mark.slow
 def test_a_wrong_view_fails_until_the_plan_is_long_enough(tmp_path, capsys):
     kill = {"at": 1, "do": "kill", "nodes": C, "machine": True}
     settings = {"silence_grace": 60}
@@ -130,7 +127,6 @@ def test_an_expectation_decides_only_for_its_own_event(change, is_allowed):
     assert any(case.failed for case in judge(plan, record)) != is_allowed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "must_agree"),
     [({"joined": True}, True), ({"protocol": "swim"}, False), ({"plain": 1}, False)],
@@ -143,7 +139,6 @@ def test_only_our_protocol_promises_agreement(fields, must_agree, tmp_path, caps
     assert ("But views were wrong in the end" in capsys.readouterr().out) != must_agree
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
 def test_a_fault_fails_until_it_is_made_longer_or_allowed(fault):
     (failure,) = failures(fault | BLINK)
@@ -161,7 +156,6 @@ def test_a_fault_without_seconds_is_judged_when_it_is_healed(later):
     assert "touched no packet" in failure
 
 
-@pytest.mark.slow
 def test_whole_agents_judge_a_fault_in_the_same_way(tmp_path, capsys):
     path = tmp_path / "plan.json"
     fault = {"do": "partition", "nodes": "dc:west", **BLINK}
@@ -173,7 +167,6 @@ def test_whole_agents_judge_a_fault_in_the_same_way(tmp_path, capsys):
         assert ("NO EFFECT" in capsys.readouterr().out) != status
 
 
-@pytest.mark.slow
 def test_a_drawn_fault_may_touch_no_packet_also_in_the_written_plan(tmp_path, capsys):
     path = saved(tmp_path, nodes=1, seconds=30, chaos={"faults": ["loss", "pause"]})
 

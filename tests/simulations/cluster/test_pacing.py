@@ -23,6 +23,8 @@ from simulations.local.scratch import ScratchFolder
 from simulations.plans.file import save_plan
 from simulations.plans.plan import Plan
 
+pytestmark = pytest.mark.slow
+
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "gossip_interval": 0.05}
 
 
@@ -144,7 +146,6 @@ async def test_the_wait_has_a_bound_and_does_not_outlast_an_agent():
         await wait_for_quiet([host], 100)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("staged", "order"), [(None, [3, 4, 0, 1, 2]), (False, [0, 1, 2, 3, 4])])
 async def test_only_a_staged_plan_starts_its_seeds_last_and_all_end_with_the_same_seeds(
     monkeypatch, staged, order
@@ -171,7 +172,6 @@ async def test_only_a_staged_plan_starts_its_seeds_last_and_all_end_with_the_sam
             assert await asyncio.to_thread(adjustment.read_text) == "1000\n"
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("few_are_many")
 def test_a_staged_plan_with_datacenters_and_a_program_runs():
     fire = {"at": 0, "do": "fire", "nodes": "east-004", "name": "across", "datacenter": "west"}
@@ -188,7 +188,6 @@ def test_a_staged_plan_with_datacenters_and_a_program_runs():
     assert "waiting until the gossip of the joins is over" in stages
 
 
-@pytest.mark.slow
 def test_an_exception_that_stops_the_loop_is_not_taken_for_ctrl_c():
     def stop_loop(row):
         if "gossip of the joins" in row.what:
@@ -200,7 +199,6 @@ def test_an_exception_that_stops_the_loop_is_not_taken_for_ctrl_c():
     assert raised.type is SystemExit
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("few_are_many")
 def test_a_plan_whose_pool_does_not_become_quiet_runs_with_a_warning(monkeypatch):
     monkeypatch.setattr(experiment, "QUIET_WITHIN", 0.0)
@@ -211,7 +209,6 @@ def test_a_plan_whose_pool_does_not_become_quiet_runs_with_a_warning(monkeypatch
     assert "had not recovered from their joins" in record.warnings[0]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("few_are_many")
 def test_a_large_plan_that_refuses_stages_gets_a_hint_and_none():
     rows = []
@@ -223,7 +220,6 @@ def test_a_large_plan_that_refuses_stages_gets_a_hint_and_none():
     assert not any("gossip of the joins" in row.what for row in rows)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("few_are_many")
 @pytest.mark.parametrize(("staged", "waited"), [(None, "0.1 s"), (True, "0.2 s")])
 def test_the_final_timeout_grows_only_with_the_key_and_names_it(monkeypatch, staged, waited):

@@ -30,6 +30,8 @@ from tests.simulations.cluster.test_verdicts import (
     saved,
 )
 
+pytestmark = pytest.mark.slow
+
 APP = {"name": "app", "command": ["true"]}
 
 
@@ -120,7 +122,6 @@ def test_no_plan_or_two_are_bad_usage(arguments):
         main(arguments)
 
 
-@pytest.mark.slow
 def test_cluster_picks_a_seed_and_shows_it(tmp_path, monkeypatch, capsys):
     seeds = []
     monkeypatch.setattr(
@@ -135,7 +136,6 @@ def test_cluster_picks_a_seed_and_shows_it(tmp_path, monkeypatch, capsys):
     assert json.loads((tmp_path / "report.json").read_text())["seed"] == seeds[-1]
 
 
-@pytest.mark.slow
 def test_the_same_seed_selects_the_same_nodes():
     steps = [FIRE | {"at": 0, "nodes": "random:1"}, expect(at=0, nodes="random:1", alive="all")]
     plan = Plan.parse(plan_data(*steps * 8, seconds=0.1))
@@ -152,7 +152,6 @@ def test_the_same_seed_selects_the_same_nodes():
     assert first[1] != other[1]
 
 
-@pytest.mark.slow
 def test_a_node_that_catches_up_on_600_events_has_them_all(monkeypatch):
     monkeypatch.setattr(experiment, "SETTLE_WITHIN", 60.0)
     plan = Plan.parse(plan_data(
@@ -167,7 +166,6 @@ def test_a_node_that_catches_up_on_600_events_has_them_all(monkeypatch):
     assert (record.problems, len(record.events), undelivered(record)) == ([], 601, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("with_memory", [True, False])
 def test_a_restarted_node_has_only_the_events_since_its_start(with_memory):
     steps = [
@@ -186,7 +184,6 @@ def test_a_restarted_node_has_only_the_events_since_its_start(with_memory):
     ]
 
 
-@pytest.mark.slow
 def test_an_agent_without_a_feed_is_observed_through_its_list(monkeypatch):
     call = LocalAgent.call
 
@@ -201,7 +198,6 @@ def test_an_agent_without_a_feed_is_observed_through_its_list(monkeypatch):
     assert [verdict.met for verdict in record.verdicts] == [True, True]
 
 
-@pytest.mark.slow
 def test_run_steps_execute_once_and_fail_with_their_output(tmp_path, capsys):
     app = {"name": "app", "command": sh("echo $COLOUR > colour"), "env": {"COLOUR": "green"}}
     path = saved(
@@ -227,7 +223,6 @@ def test_run_steps_execute_once_and_fail_with_their_output(tmp_path, capsys):
     assert "FAILED: 2 of 8 checks" in said
 
 
-@pytest.mark.slow
 def test_cluster_stops_at_the_first_failure(tmp_path, capsys):
     steps = run(0, "exit 1"), KILL | {"at": 50}, expect(at=50, command=[sys.executable, "-V"])
     path, xml = saved(tmp_path, *steps, nodes=2, seconds=60), tmp_path / "j.xml"
@@ -248,7 +243,6 @@ def test_run_stops_at_the_first_failure(tmp_path):
     assert [result for result, _ in junit(xml)] == ["failure", "skipped", "skipped", "skipped"]
 
 
-@pytest.mark.slow
 def test_labels_name_the_steps_everywhere(tmp_path, capsys):
     steps = KILL | {"label": "the crash"}, expect(failed="dead:1", label="noticed")
     path, xml = saved(tmp_path, *steps), tmp_path / "j.xml"

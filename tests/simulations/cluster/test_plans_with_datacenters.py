@@ -33,7 +33,6 @@ def nodes_of(report, number):
     return [verdict["node"] for verdict in report["expectations"] if verdict["step"] == number]
 
 
-@pytest.mark.slow
 def test_each_datacenter_has_its_own_members_events_and_seeds(tmp_path):
     own_seeds = 'test "$GOSSIP_DATACENTER $(echo $GOSSIP_SEEDS | tr , " " | wc -w)" = "west 2"'
     steps = [
@@ -57,7 +56,6 @@ def test_each_datacenter_has_its_own_members_events_and_seeds(tmp_path):
     assert sorted(report["crossings"][0]["reached"])[:2] == ["west-000", "west-001"]
 
 
-@pytest.mark.slow
 def test_an_expectation_that_no_running_node_can_judge_is_unmet(tmp_path):
     steps = [
         step(0, "expect", "first:1", alive="dc:west"),

@@ -38,7 +38,6 @@ def once(condition):
     return f"until {condition}; do sleep 0.05; done; echo $GOSSIP_ADDRESS"
 
 
-@pytest.mark.slow
 def test_a_step_takes_its_nodes_from_a_command(tmp_path):
     _, record = run(
         tmp_path,
@@ -93,7 +92,6 @@ def test_disk_full_fills_the_folder_of_the_program_that_it_names(tmp_path):
     assert 'only the agent\'s disk. Add program = "other"' in record["warnings"][0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("healed", [True, False])
 def test_throughout_without_an_answer_in_its_window(tmp_path, monkeypatch, healed):
     monkeypatch.setattr(expectations, "HANGS_AFTER", 0.0)
@@ -111,7 +109,6 @@ def test_throughout_without_an_answer_in_its_window(tmp_path, monkeypatch, heale
     assert "(1 try of " in (case.message if healed else record.warnings[0])
 
 
-@pytest.mark.slow
 def test_a_daemon_can_be_paused_and_its_death_is_reported(tmp_path):
     kill = "kill -9 $(cat pid) && while test -e /proc/$(cat pid); do sleep 0.05; done"
     pause = {"at": 0.1, "do": "pause", "nodes": "all", "program": "app", "seconds": 600}
@@ -132,7 +129,6 @@ def test_a_program_that_ends_before_the_faults_gets_a_warning(ended, warnings):
     assert len(list(program_warnings(Plan.parse({"programs": [APP]}), record))) == warnings
 
 
-@pytest.mark.slow
 def test_a_failure_keeps_its_output_its_reason_and_the_shared_folder(tmp_path, monkeypatch):
     monkeypatch.setattr(saved_files, "SHARED_LIMIT", 100)
     commands = [

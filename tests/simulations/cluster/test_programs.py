@@ -49,7 +49,6 @@ def state_of(pid):
         return "gone"
 
 
-@pytest.mark.slow
 def test_programs_share_the_fate_of_their_node_and_expectations_are_decided(tmp_path):
     app = 'trap "echo bye; exit 9" TERM; echo $PORT | tee -a $GOSSIP_FOLDER/ports; echo $$ > $GOSSIP_FOLDER/pid; sleep 600 & wait'
     is_paused = sh('grep -q "^State:.T" /proc/$(cat $GOSSIP_FOLDER/pid)/status')
@@ -173,7 +172,6 @@ async def test_a_daemon_is_paused_and_killed_with_its_program(tmp_path):
         await program.close()
 
 
-@pytest.mark.slow
 async def test_the_logs_of_programs_and_agents_are_bounded(tmp_path):
     logs = Logs(tmp_path)
     flood = sh(f"head -c {4 * LOG_LIMIT} /dev/zero; echo end")

@@ -59,7 +59,6 @@ def test_names_follow_joins_and_new_addresses(tmp_path):
     assert Path("/etc/hosts").read_bytes() == before
 
 
-@pytest.mark.slow
 def test_the_plan_begins_when_every_node_is_ready(tmp_path):
     third_try = sh("echo >> $GOSSIP_NODE; test $(wc -l < $GOSSIP_NODE) = 3")
     programs = [
@@ -77,7 +76,6 @@ def test_the_plan_begins_when_every_node_is_ready(tmp_path):
     assert Plan.parse(plan.to_dict()) == plan
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "within", "text"),
     [

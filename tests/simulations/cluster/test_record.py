@@ -28,6 +28,8 @@ from simulations.plans.plan import Plan
 from simulations.reports.scenario import Lines
 from simulations.world.world import NotReachedError
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("a", "b", "c")
 
 
@@ -300,7 +302,6 @@ def test_share_plot_includes_uninformed_nodes_and_starts_at_zero() -> None:
     assert plot.note.startswith("n = 2: 1 kill ")
 
 
-@pytest.mark.slow
 def test_problems_on_either_side_fail_the_comparison(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -360,7 +361,6 @@ def test_the_live_table_counts_one_step_in_the_singular(tmp_path: Path) -> None:
     assert "then 1 step in " in lines[0]
 
 
-@pytest.mark.slow
 def test_interrupted_comparison_keeps_the_process_report(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -379,7 +379,6 @@ def test_interrupted_comparison_keeps_the_process_report(
     assert "Time until all nodes noticed a kill (median) | 5 s |" in report
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["cluster", "compare", "simulate"])
 def test_interrupted_plan_writes_a_partial_report(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -16,6 +16,8 @@ from simulations.plans.plan import Plan, PlanError
 from tests.simulations.cluster.test_workload import A, B, judged, plan_with, read, reasons, wrote
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
+pytestmark = pytest.mark.slow
+
 CLAIM = "workload: no refused write is read"
 WRITES = [wrote(1, 1), Write(A, 2, 3, "exit status 10", value=2, refused=True)]
 
@@ -115,7 +117,6 @@ def run_store(folder, before_refusing):
     return done, counts, ET.parse(folder / "r.xml").find(f".//testcase[@name='{CLAIM}']")  # noqa: S314
 
 
-@pytest.mark.slow
 def test_a_store_that_keeps_a_refused_value_fails(tmp_path):
     done, counts, case = run_store(tmp_path, "echo $VALUE >>values")
 
@@ -131,7 +132,6 @@ def test_a_store_that_keeps_a_refused_value_fails(tmp_path):
     assert '"outcome": "refused"' in (tmp_path / "out/history.jsonl").read_text()
 
 
-@pytest.mark.slow
 def test_the_same_store_passes_without_its_bug(tmp_path):
     done, _, case = run_store(tmp_path, "true")
 
@@ -140,7 +140,6 @@ def test_the_same_store_passes_without_its_bug(tmp_path):
     assert list(case) == []
 
 
-@pytest.mark.slow
 def test_a_write_that_did_not_end_by_itself_with_a_named_status_stays_unknown(tmp_path):
     write = """
         echo $VALUE >>values

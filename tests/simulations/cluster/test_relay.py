@@ -2,8 +2,6 @@
 
 import random
 
-import pytest
-
 from simulations.cluster.network.relay import MAX_HELD, Relay
 
 UDP, TCP = 17, 6
@@ -102,7 +100,6 @@ def test_segments_keep_their_order_when_a_slow_link_ends() -> None:
     assert numbers(relay.arrived(1.0)) == [1, 2]
 
 
-@pytest.mark.slow
 def test_packets_on_their_way_are_bounded() -> None:
     relay = relay_with(latency=10.0)
     for n in range(MAX_HELD + 5):

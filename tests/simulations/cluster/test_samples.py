@@ -24,6 +24,8 @@ from simulations.plans.plan import Plan
 from simulations.world.host import Host
 from tests.simulations.cluster.test_figures import A, B, C, killed_and_noticed, made_up, simulated
 
+pytestmark = pytest.mark.slow
+
 KILL = {"at": 2, "do": "kill", "nodes": C}
 
 
@@ -203,7 +205,6 @@ def test_a_pause_counts_once_and_only_while_its_process_is_paused():
 # Traffic
 
 
-@pytest.mark.slow
 def test_an_idle_member_sends_a_ping_and_an_ack_each_second_and_the_joins_do_not_count():
     settings = {"eager": False}
     steps = [{"at": 20, "do": "heal"}]
@@ -240,7 +241,6 @@ def test_a_workload_without_final_reads_has_no_count_of_losses():
 
 
 @pytest.mark.any_seed
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_checks_and_their_calm_phase_change_no_figure(seed):
     chaos = {"faults": ["kill", "pause", "partition", "loss"], "from": 2, "until": 25}
@@ -254,7 +254,6 @@ def test_checks_and_their_calm_phase_change_no_figure(seed):
     assert measure(run_virtual(plan, seed)) == measure(checked)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("coalesce_period", [0.0, 2.0])
 def test_the_recorded_views_equal_the_member_lists(coalesce_period, monkeypatch):
     """A leave begins without an event, and coalesced events lag behind the list."""
@@ -284,7 +283,6 @@ def test_the_recorded_views_equal_the_member_lists(coalesce_period, monkeypatch)
     assert {0, LEAVING, LEFT} <= seen
 
 
-@pytest.mark.slow
 def test_recording_a_kill_reads_no_whole_member_list(monkeypatch):
     monkeypatch.setattr(Host, "statuses", lambda _host: pytest.fail("a pass over all members"))
 
@@ -293,7 +291,6 @@ def test_recording_a_kill_reads_no_whole_member_list(monkeypatch):
     assert measure(record)["kill_all_s"] < 10
 
 
-@pytest.mark.slow
 def test_real_agents_give_traffic_and_the_state_of_the_machine(tmp_path):
     steps = [
         {"at": 1, "do": "fire", "nodes": A},

@@ -29,6 +29,8 @@ from simulations.reports.junit import Case
 from tests.simulations.cluster.test_chaos import saved, shortened
 from tests.simulations.cluster.test_verdicts import recorded
 
+pytestmark = pytest.mark.slow
+
 APP = {"name": "app", "command": ["sleep", "600"]}
 WORKLOAD = {"write": ["true"], "read": ["true"]}
 PLAN = {"nodes": 3, "seconds": 20, "chaos": {"faults": ["partition"], "end_early": True}}
@@ -80,7 +82,6 @@ def loses_writes(steps, _seed):
     return [failure(moments=[(GUILTY.at, GUILTY.nodes[0])])] if GUILTY_STEP in steps else []
 
 
-@pytest.mark.slow
 def test_all_runs_and_written_plans_have_the_same_network(search):
     _, plans = search(loses_writes, "--shrink")
 
@@ -89,14 +90,12 @@ def test_all_runs_and_written_plans_have_the_same_network(search):
     assert with_faults(Plan.parse({"chaos": {"faults": ["kill"]}}), ()).network == "auto"
 
 
-@pytest.mark.slow
 def test_the_fault_that_the_evidence_points_at_is_tried_first(search):
     _, plans = search(loses_writes, "--shrink")
 
     assert [plan.steps for plan in plans[1:]] == [(GUILTY_STEP,), (), (GUILTY_STEP,)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("jobs", ["1", "3"])
 def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
     output, _ = search(loses_writes, "--shrink", "--jobs", jobs)
@@ -110,7 +109,6 @@ def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
         assert (folder / "shared/data").read_text() == f"seed 1, {steps} steps"
 
 
-@pytest.mark.slow
 def test_the_next_search_removes_the_earlier_ones_files_and_no_others(search):
     search(loses_writes, "--shrink")
     (OUT / "notes.txt").touch()
@@ -121,7 +119,6 @@ def test_the_next_search_removes_the_earlier_ones_files_and_no_others(search):
     assert (OUT / "notes.txt").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "other", [[failure("crash")], [failure(), failure("crash")], [failure(result="error")]]
 )
@@ -142,7 +139,6 @@ def test_a_suspect_is_not_blamed_for_a_failure_that_needs_no_fault(search):
     assert "It fails without any random fault" in output
 
 
-@pytest.mark.slow
 def test_a_result_that_does_not_repeat_is_not_called_enough(search):
     runs = count()
 
@@ -179,7 +175,6 @@ def test_after_a_wrong_suspect_the_others_start_at_once():
     assert list(shortening.forecast())[:3] == [("b",), ("a",), ("a", "b", "c")]
 
 
-@pytest.mark.slow
 def test_jobs_report_the_lowest_failing_seed_and_stop_the_higher_ones(search):
     os.mkfifo("turn")
 
@@ -203,7 +198,6 @@ def test_jobs_report_the_lowest_failing_seed_and_stop_the_higher_ones(search):
     assert set(descendants()) <= before
 
 
-@pytest.mark.slow
 def test_a_job_that_cannot_start_leaves_its_logs(search):
     def never_ready(*_run):
         raise RuntimeError("never ready")
@@ -221,7 +215,6 @@ def test_a_job_that_dies_is_an_error(tmp_path):
         jobs.first_of([1])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("number", "status"), [(signal.SIGINT, 130), (signal.SIGKILL, -9)])
 async def test_a_signal_leaves_nothing_of_the_jobs(tmp_path, number, status):
     script = 'echo "$GOSSIP_SHARED" > new.$$; mv new.$$ started.$$; exec sleep 600'
@@ -270,7 +263,6 @@ def test_a_busy_machine_is_reported_with_one_job(search, monkeypatch):
     assert json.loads((OUT / "report.json").read_text())["warnings"] == ["too busy"]
 
 
-@pytest.mark.slow
 def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
     def as_then(step):
         return {key: value for key, value in step.to_dict().items() if key != "allow_no_packets"}
@@ -289,7 +281,6 @@ def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
     assert digest(as_the_fixture) == "99c517bdda0734fa"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("chaos", "low", "high"), [({}, 0.05, 0.25), ({"end_early": False}, 0.6, 0.8)]
 )
@@ -335,7 +326,6 @@ def test_virtual_time_refuses_a_workload(tmp_path, capsys, command):
     assert "has a [workload], which cannot run in virtual time" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_run_checks_the_one_history_that_it_reports(tmp_path, capsys, monkeypatch):
     kills = []
     do = Faults.do
@@ -363,7 +353,6 @@ def test_consistency_takes_the_durations_of_plans():
     assert [duration(text) for text in ("1m30s", "0.5h", "60s")] == [90, 1800, 60]
 
 
-@pytest.mark.slow
 def test_the_page_has_one_command_and_links_to_the_first_failure(search):
     search(loses_writes, "--shrink")
 

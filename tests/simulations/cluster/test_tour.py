@@ -16,6 +16,8 @@ from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
 lazy from simulations.cluster import LocalAgent
 
+pytestmark = pytest.mark.slow
+
 HURRY = GossipTuning(probe_interval=0.5, probe_timeout=0.25, gossip_interval=0.1, suspicion_mult=2)
 BUSY = 5.0
 """Seconds that a busy machine may add to what the configuration promises."""
@@ -79,7 +81,6 @@ def says(node: str, serf: str, service: str) -> Callable[[Any], bool]:
     return lambda rows: statuses(rows) == wanted
 
 
-@pytest.mark.slow
 async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
     async with LocalCluster(0, servers=1, arguments=[f"-config-file={settings(tmp_path)}"]) as dc:
         server, web, other = dc.add("-bootstrap"), dc.add(), dc.add()

@@ -25,6 +25,8 @@ from tests.simulations.cluster.test_figures import (
 )
 from tests.simulations.cluster.test_verdicts import plan_data, saved
 
+pytestmark = pytest.mark.slow
+
 RESTART = {"at": 2, "do": "restart", "nodes": C}
 SKIPS_AN_EVENT = (
     {"at": 1, "do": "partition", "nodes": C, "seconds": 3},
@@ -52,7 +54,6 @@ def verdict_in(output):
     return next(line for line in output.splitlines() if line.startswith(("Passed", "FAILED: 1 of")))
 
 
-@pytest.mark.slow
 def test_a_baseline_that_passes_without_an_event_says_so_in_its_verdict(tmp_path, capsys):
     path = saved(tmp_path, *SKIPS_AN_EVENT, protocol="swim")
 
@@ -64,7 +65,6 @@ def test_a_baseline_that_passes_without_an_event_says_so_in_its_verdict(tmp_path
     assert '"expect"' in verdict_in(output)
 
 
-@pytest.mark.slow
 def test_the_expectation_that_the_verdict_suggests_fails_the_run(tmp_path, capsys):
     expect = {"at": 4, "do": "expect", "nodes": C, "event": "deploy", "within": 10}
     path = saved(tmp_path, *SKIPS_AN_EVENT, expect, protocol="swim")
@@ -74,7 +74,6 @@ def test_the_expectation_that_the_verdict_suggests_fails_the_run(tmp_path, capsy
     assert (status, verdict_in(output)) == (1, "FAILED: 1 of 3 checks.")
 
 
-@pytest.mark.slow
 def test_an_event_that_is_missing_only_in_another_seed_fails_the_run(tmp_path, capsys):
     partition, restart, fire = SKIPS_AN_EVENT
     path = saved(tmp_path, partition, restart | {"nodes": "random:1"}, fire)
@@ -122,7 +121,6 @@ def test_a_node_that_had_joined_or_has_its_memory_is_not_excused(joined_at, with
     assert f"{MISSING}. If that is meant" in case.message
 
 
-@pytest.mark.slow
 def test_run_has_the_figures_of_each_seed_and_of_all(tmp_path, capsys):
     path = saved(tmp_path, {"at": 1, "do": "kill", "nodes": C})
 
@@ -137,7 +135,6 @@ def test_run_has_the_figures_of_each_seed_and_of_all(tmp_path, capsys):
     assert "The figures of" not in alone
 
 
-@pytest.mark.slow
 def test_run_says_that_its_figures_are_from_before_shrinking(tmp_path, capsys):
     alive = {"at": 0, "do": "expect", "nodes": A, "alive": "all", "throughout": 40}
     path = saved(tmp_path, alive, seconds=40, chaos={"faults": ["machine"], "nodes": "last:2"})
@@ -176,7 +173,6 @@ def test_a_paused_node_that_is_called_failed_has_a_figure_and_words(seconds, fig
     assert bool(after) == bool(words)
 
 
-@pytest.mark.slow
 def test_run_takes_a_number_of_nodes_and_so_does_its_replay(tmp_path, capsys):
     path = saved(tmp_path, {"at": 0, "do": "expect", "nodes": A, "failed": B}, seconds=1)
 

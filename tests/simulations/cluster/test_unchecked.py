@@ -19,6 +19,8 @@ from simulations.local.agent import ALIVE, LEFT
 from simulations.plans.plan import Plan
 from simulations.sweep.caveats import caveats
 
+pytestmark = pytest.mark.slow
+
 SITES = {"east": 2, "west": 2}
 
 
@@ -77,7 +79,6 @@ def test_compare_gives_the_time_of_the_api_only_if_it_was_measured():
     assert "shows it itself after 4.0 ms" in comparison.reasons()[0]
 
 
-@pytest.mark.slow
 def test_an_expectation_names_the_starting_node_that_it_skips(tmp_path, capsys):
     def expect(label, nodes, alive, at=1, **fields):
         return step(at, "expect", nodes, alive=alive, label=label, within=9, **fields)
@@ -120,7 +121,6 @@ KILL = step(1, "kill", "node-002")
 RETURN = step(15, "restart", "node-002", with_memory=True)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("steps", "warns"),
     [

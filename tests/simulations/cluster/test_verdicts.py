@@ -21,6 +21,8 @@ from simulations.local.program import earlier_log
 from simulations.plans.plan import Plan
 from simulations.reports import plots
 
+pytestmark = pytest.mark.slow
+
 NASTY = "$\\oops{$ <script>*a* `b` ![c](views.png) ]]> \x1b[2J\x00\uffff"
 KILL = {"at": 1, "do": "kill", "nodes": "last:1"}
 FIRE = {"at": 1, "do": "fire", "nodes": "first:1", "name": "deploy"}
@@ -47,7 +49,6 @@ def junit(path):
     return [(case[0].tag, case[0].text) if len(case) else ("passed", "") for case in cases]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("steps", "why"),
     [
@@ -72,7 +73,6 @@ def test_expectations_are_decided_in_virtual_time(steps, why):
     assert (verdict.met, verdict.why) == (not why, why)
 
 
-@pytest.mark.slow
 def test_expectations_and_servers_do_not_change_a_campaigns_history():
     kill = {**KILL, "at": 3, "nodes": "random:1"}
     plans = plan_data(kill), plan_data(expect(nodes="random:2", alive="all"), kill, servers=1)
@@ -80,7 +80,6 @@ def test_expectations_and_servers_do_not_change_a_campaigns_history():
     assert len({run_plan(Plan.parse(data), 1).digest for data in plans}) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("action", ["poison", "reuse_address"])
 def test_faults_of_campaigns_can_be_recorded(action):
     plans = (plan_of(seed, 0.5)[0] for seed in range(100))
@@ -100,7 +99,6 @@ def test_faults_are_reported_to_last_until_they_were_healed():
     assert [deed.until for deed in record.deeds] == pytest.approx([2, 2, 5])
 
 
-@pytest.mark.slow
 def test_run_reports_the_plans_own_steps(tmp_path, capsys):
     path = saved(tmp_path, {**CUT, "seconds": 4}, FIRE, name=NASTY)
 
@@ -116,7 +114,6 @@ def test_run_reports_the_plans_own_steps(tmp_path, capsys):
     assert {file.name for file in (tmp_path / "out").glob("*.png")} == {"views.png", "events.png"}
 
 
-@pytest.mark.slow
 def test_run_fails_for_an_unmet_expectation_even_if_plots_are_broken(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(plots, "figure_of", None)
     path, xml = saved(tmp_path, KILL, expect(failed="dead:1")), tmp_path / "ci" / "junit.xml"
@@ -151,7 +148,6 @@ def cluster(folder, monkeypatch, run, xml="junit.xml"):
     return main(["cluster", "--plan", path, "--out", str(folder), "--junit", str(folder / xml)])
 
 
-@pytest.mark.slow
 def test_an_unmet_expectation_shows_its_output_and_logs_as_text(tmp_path, monkeypatch, capsys):
     def run():
         record = recorded()
@@ -180,7 +176,6 @@ def test_an_unmet_expectation_shows_its_output_and_logs_as_text(tmp_path, monkey
     assert page.count("<img") == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("status", "said"), [(None, ""), (0, ""), (3, "exit status 3"), (-11, "signal 11")]
 )

@@ -24,8 +24,6 @@ from tests import ROOT
 from tests.support.prerequisites import require_machines, require_tun
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
-pytestmark = pytest.mark.slow
-
 QUICK_WAN = {"probe_interval": 1, "probe_timeout": 0.5}
 
 

@@ -22,6 +22,8 @@ from simulations.local.lateness import Lateness
 from simulations.plans.plan import Plan, PlanError
 from simulations.reports.page import html
 
+pytestmark = pytest.mark.slow
+
 A, B = "node-000", "node-001"
 COMMANDS = {"write": ["true"], "read": ["true"]}
 
@@ -157,7 +159,6 @@ def test_output_of_a_read(printed, values):
     assert (list(found.values) if found.ok else None) == values
 
 
-@pytest.mark.slow
 def test_short_reads_of_100_000_writes_are_checked_in_linear_time():
     writes = [wrote(n, n) for n in range(1, 100_001)]
     last = Read(A, 2e5, 2e5, values=Values(((2, 100_000),)))
@@ -307,7 +308,6 @@ def test_a_busy_machine_does_not_excuse_a_proven_loss(shown, is_doubted, tmp_pat
     assert [*run.record.warnings, *runs.warnings_beside(run)] == ["too busy"] * is_doubted
 
 
-@pytest.mark.slow
 def test_clients_find_a_loss_on_processes(tmp_path):
     write = """
         case $GOSSIP_NODE in node-002) mkdir $GOSSIP_NODE || exit; exec sleep 600; esac
@@ -344,7 +344,6 @@ def test_clients_find_a_loss_on_processes(tmp_path):
     assert any("final reads left out node-002," in warning for warning in record.warnings)
 
 
-@pytest.mark.slow
 def test_a_write_is_paused_with_its_node_for_longer_than_its_timeout(tmp_path):
     write = "echo $$ >pid; until [ -e go ]; do sleep 0.05; done; echo $VALUE >>values"
     writing = f"until [ -s pid ]; do sleep 0.05; done; echo {A}"
@@ -367,7 +366,6 @@ def test_a_write_is_paused_with_its_node_for_longer_than_its_timeout(tmp_path):
     assert reasons(cases_of(plan, record)) == []
 
 
-@pytest.mark.slow
 def test_an_aimed_kill_of_a_program_can_be_undone_and_damage_misses_it():
     is_back = ["sh", "-c", "[ $(wc -l <$GOSSIP_FOLDER/starts) = 2 ]"]
     started = f"until [ -s $GOSSIP_FOLDER/starts ]; do sleep 0.05; done; echo {B}"
@@ -391,7 +389,6 @@ def test_an_aimed_kill_of_a_program_can_be_undone_and_damage_misses_it():
     assert any("damaged only the agent's snapshot" in warning for warning in record.warnings)
 
 
-@pytest.mark.slow
 def test_writes_that_time_out_leave_the_run_undecided():
     workload = COMMANDS | {"write": ["sleep", "600"], "timeout": 0.1, "agree_within": 0.1}
     plan = Plan.parse({"nodes": 1, "seconds": 1, "workload": workload})
@@ -402,7 +399,6 @@ def test_writes_that_time_out_leave_the_run_undecided():
     assert "was acknowledged (the last: still running after 0.1 s)" in case.message
 
 
-@pytest.mark.slow
 def test_neither_a_write_nor_an_aimed_fault_is_cut_short(tmp_path):
     write = ["sh", "-c", "(sleep 0.3; echo $VALUE >>values) &"]
     workload = {"write": write, "read": ["cat", "values"], "timeout": 60, "stable_for": 0.1}

@@ -24,6 +24,8 @@ from simulations.experiments.model.exact import WARM_UP, ObservedWorld, exact_sp
 from simulations.experiments.model.planning import KILLED, OURS, SILENT, TICKS, plan, plots
 from simulations.experiments.model.spread import Pool, quantile, spread
 
+pytestmark = pytest.mark.slow
+
 
 def pool(members: int, *, loss: float = 0.0, **settings: Any) -> Pool:
     return Pool(members=members, loss=loss, config=Config.lan("member", **settings))
@@ -46,7 +48,6 @@ def exact_probes(pool: Pool, seed: int, seconds: float) -> int:
 # It agrees with the production core under virtual time
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("members", "seeds"), [(100, 8), (300, 3)])
 def test_events_spread_as_in_the_exact_simulator(members: int, seeds: int) -> None:
     rows = compare_spread("event", pool(members), seeds)
@@ -54,28 +55,24 @@ def test_events_spread_as_in_the_exact_simulator(members: int, seeds: int) -> No
     assert [row for row in rows if not row.holds] == []
 
 
-@pytest.mark.slow
 def test_events_spread_as_in_the_exact_simulator_at_memberlists_ticks() -> None:
     rows = compare_spread("event", pool(100, eager=False), 10)
 
     assert [row for row in rows if not row.holds] == []
 
 
-@pytest.mark.slow
 def test_events_spread_as_in_the_exact_simulator_under_loss() -> None:
     rows = compare_spread("event", pool(100, loss=0.05), 6)
 
     assert [row for row in rows[:2] if not row.holds] == []  # the last arrival varies too much
 
 
-@pytest.mark.slow
 def test_a_death_is_detected_as_in_the_exact_simulator() -> None:
     rows = compare_detection("death", pool(100), 6)
 
     assert [row for row in rows if not row.holds] == []
 
 
-@pytest.mark.slow
 def test_probes_of_living_members_fail_as_often_as_in_the_exact_simulator() -> None:
     lossy = pool(50, loss=0.15, tcp_ping=False)
 
@@ -86,7 +83,6 @@ def test_probes_of_living_members_fail_as_often_as_in_the_exact_simulator() -> N
     assert abs(failed - expected) < 4 * expected**0.5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "wrong", [{"eager": False}, {"retransmit_mult": 1}], ids=["other-rules", "fewer-copies"]
 )
@@ -121,7 +117,6 @@ def test_every_member_learns_in_time_that_grows_with_the_logarithm() -> None:
     assert times[100] < times[10_000] < 2 * times[100]
 
 
-@pytest.mark.slow
 def test_the_last_copy_is_sent_and_no_more_than_the_limit() -> None:
     settled = pool(2000)
 
@@ -132,7 +127,6 @@ def test_the_last_copy_is_sent_and_no_more_than_the_limit() -> None:
     assert result.packets < result.copies  # some rode on pings and acks
 
 
-@pytest.mark.slow
 def test_an_event_takes_one_copy_per_neighbor() -> None:
     settled = pool(2000)
 
@@ -142,7 +136,6 @@ def test_an_event_takes_one_copy_per_neighbor() -> None:
     assert result.copies == pytest.approx(2000 * 9, rel=0.01)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("eager", [True, False])
 def test_nothing_arrives_sooner_than_a_packet_takes(eager: bool) -> None:
     settled = pool(500, eager=eager)
@@ -160,7 +153,6 @@ def test_source_members_need_no_copy() -> None:
     assert spread(settled, everybody, dice()).known_at == pytest.approx(everybody)
 
 
-@pytest.mark.slow
 def test_loss_delays_the_last_members() -> None:
     clear, lossy = (
         [quantile(spread(p, event(p), dice(seed)).known_at, 1.0) for seed in range(5)]
@@ -170,7 +162,6 @@ def test_loss_delays_the_last_members() -> None:
     assert min(lossy) > max(clear)
 
 
-@pytest.mark.slow
 def test_the_first_suspicion_comes_after_the_same_time_in_any_pool() -> None:
     """SWIM's promise: the wait for a first probe of the dead one does not depend on the size."""
     means = {
@@ -214,7 +205,6 @@ def test_probes_fail_only_by_loss_and_rarely_with_tcp_besides() -> None:
     )
 
 
-@pytest.mark.slow
 def test_the_same_seed_gives_the_same_figures() -> None:
     assert plan(pool(200), [3]) == plan(pool(200), [3])
 
@@ -226,7 +216,6 @@ def planned():
     return plan(pool(300), [1], on_progress=told.append), told
 
 
-@pytest.mark.slow
 def test_eager_mode_is_faster_without_more_packets(planned) -> None:
     expected, _ = planned
 
@@ -241,7 +230,6 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
         replace(pool(100), **wrong)
 
 
-@pytest.mark.slow
 def test_progress_messages_are_distinct(planned) -> None:
     _, told = planned
 
@@ -249,7 +237,6 @@ def test_progress_messages_are_distinct(planned) -> None:
     assert len(set(told)) == len(told)
 
 
-@pytest.mark.slow
 def test_the_curves_of_a_plan_are_shares_over_time(planned) -> None:
     expected, _ = planned
 
@@ -268,7 +255,6 @@ def test_the_curves_of_a_plan_are_shares_over_time(planned) -> None:
 # The command
 
 
-@pytest.mark.slow
 def test_the_command_prints_and_writes_the_figures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -281,7 +267,6 @@ def test_the_command_prints_and_writes_the_figures(
     assert "500 members, 0.5 ms" in (tmp_path / "report.md").read_text()
 
 
-@pytest.mark.slow
 def test_the_command_tells_the_kind_of_death_from_the_way_of_sending(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -304,7 +289,6 @@ def test_the_command_tells_the_kind_of_death_from_the_way_of_sending(
     assert 2 * max(killed) < min(silent)
 
 
-@pytest.mark.slow
 def test_infinite_time_is_null_in_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     def no_such_number(name: str) -> None:
         pytest.fail(f"JSON has no {name}")

@@ -52,7 +52,6 @@ async def wrongly_accepted(cluster, injector):
     return list(tries)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", IN_PLANS)
 def test_plan_in_virtual_time(name):
     assert_all_hold({name: plans.in_virtual_time(CASES[name])}, [name])
@@ -70,7 +69,6 @@ def test_plan_in_virtual_time_fails_if_a_fault_does_nothing(name, tmp_path, caps
     assert "steps[0]" in "".join(capsys.readouterr())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", cases_of("fixture in virtual time"))
 def test_fixture_in_virtual_time(name, gossip_cluster, tmp_path):
     runs, count = fixtures.assign({name: CASES[name]})
@@ -79,7 +77,6 @@ def test_fixture_in_virtual_time(name, gossip_cluster, tmp_path):
     assert_all_hold(gossip_cluster.run(fixtures.run_cases(gossip_cluster, runs, tmp_path)), [name])
 
 
-@pytest.mark.slow
 def test_fixture_in_virtual_time_refuses(gossip_cluster):
     assert gossip_cluster.run(wrongly_accepted(gossip_cluster, "fixture in virtual time")) == []
 
@@ -134,7 +131,6 @@ def test_plan_on_processes_fails_if_a_fault_does_nothing(name, tmp_path):
     assert "steps[0]" in done.stdout + done.stderr
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.gossip_cluster(kind="processes", nodes=fixtures.assign(ON_PROCESSES)[1])
 def test_fixture_on_processes(gossip_cluster, tmp_path):

@@ -13,6 +13,8 @@ from simulations.local import forking
 from simulations.local.wait import eventually
 from tests.support.processes import is_alive
 
+pytestmark = pytest.mark.slow
+
 both_ways = pytest.mark.parametrize("fork", [True, False], ids=["fork", "program"])
 
 
@@ -24,7 +26,6 @@ def parent_of(agent):
     return int(proc(agent.process.pid, "stat").rpartition(")")[2].split()[1])
 
 
-@pytest.mark.slow
 @both_ways
 async def test_each_agent_has_its_own_session_log_randomness_and_exit_status(fork):
     async with LocalCluster(4, join=False, fork=fork) as cluster:
@@ -43,7 +44,6 @@ async def test_each_agent_has_its_own_session_log_randomness_and_exit_status(for
             assert f"Node name: {agent.name}" in agent.process.log.read_text()
 
 
-@pytest.mark.sampled
 @both_ways
 async def test_a_bad_configuration_is_reported(fork):
     async with LocalCluster(0, fork=fork) as cluster:
@@ -92,7 +92,6 @@ async def test_other_python_settings_get_a_new_nursery_and_the_old_one_ends(monk
         await eventually(lambda: not is_alive(old), within=30, what="the old nursery ends")
 
 
-@pytest.mark.slow
 async def test_a_killed_nursery_ends_its_children_and_is_replaced():
     async with LocalCluster(1) as cluster:
         (agent,) = cluster.agents
@@ -123,7 +122,6 @@ async def test_a_cancelled_start_leaves_no_child():
         )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("nursery", ["false", "/does/not/exist"])
 async def test_agents_are_programs_if_the_nursery_fails(monkeypatch, nursery):
     monkeypatch.setenv("PYTHONHASHSEED", "4712")
@@ -133,7 +131,6 @@ async def test_agents_are_programs_if_the_nursery_fails(monkeypatch, nursery):
         assert set(map(parent_of, cluster.agents)) == {os.getpid()}
 
 
-@pytest.mark.slow
 async def test_an_agent_with_interpreter_options_is_a_program():
     async with LocalCluster(1, command=[sys.executable, "-Xutf8", "-m", "agent"]) as cluster:
         assert parent_of(cluster.agents[0]) == os.getpid()

@@ -14,6 +14,8 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.processes import is_alive
 
+pytestmark = pytest.mark.slow
+
 SLEEP = "import time; print('up', flush=True); time.sleep(60)"
 WITH_CHILD = (
     "import subprocess, sys, time; child = subprocess.Popen(['sleep', '60']);"
@@ -37,7 +39,6 @@ def python(code: str, log: Path, **settings: object) -> Process:
     return Process("child", [sys.executable, "-c", code], log=log, **settings)  # type: ignore[arg-type]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("environment", [{}, {"PYTHONDONTWRITEBYTECODE": "1"}])
 async def test_a_child_keeps_its_bytecode_unless_told_otherwise(tmp_path, monkeypatch, environment):
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
@@ -47,7 +48,6 @@ async def test_a_child_keeps_its_bytecode_unless_told_otherwise(tmp_path, monkey
         assert await child.wait(30) == bool(environment)
 
 
-@pytest.mark.slow
 async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> None:
     log = tmp_path / "log"
     child = python(WITH_CHILD, log)
@@ -65,7 +65,6 @@ async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> 
     await eventually(lambda: not is_alive(numbers(log)), within=5, what="the grandchild ends too")
 
 
-@pytest.mark.slow
 async def test_a_child_does_not_outlive_a_parent_that_is_killed(tmp_path: Path) -> None:
     log = tmp_path / "log"
     command = [sys.executable, "-c", PARENT, str(tmp_path / "child")]
@@ -84,7 +83,6 @@ def numbers(log: Path) -> int:
     return int(lines[-1]) if lines else 0
 
 
-@pytest.mark.slow
 async def test_the_watcher_gets_all_output_with_times_and_the_log_keeps_it(tmp_path: Path) -> None:
     seen: list[tuple[float, bytes]] = []
     before = time.monotonic()
@@ -118,7 +116,6 @@ async def test_a_child_that_ignores_sigterm_is_killed_after_the_bound(tmp_path: 
         assert await child.stop(within=0.2) == -signal.SIGKILL
 
 
-@pytest.mark.slow
 async def test_lines_sent_reach_its_standard_input(tmp_path: Path) -> None:
     async with python("print(input()[::-1])", tmp_path / "log", commanded=True) as child:
         child.send("abc")
@@ -145,7 +142,6 @@ async def test_a_command_that_does_not_exist_fails_at_the_start(tmp_path: Path) 
     await child.close()
 
 
-@pytest.mark.slow
 async def test_a_child_can_be_started_again(tmp_path: Path) -> None:
     async with python("print('once')", tmp_path / "log") as child:
         await child.wait(10)

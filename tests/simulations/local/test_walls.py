@@ -17,6 +17,8 @@ from simulations.plans.active import Fault
 from simulations.plans.plan import Step
 from tests.support.prerequisites import require_own_sockets
 
+pytestmark = pytest.mark.slow
+
 A, B = frozenset("a"), frozenset("b")
 QUIET = 0.05
 """Seconds. Loopback delivers within the sender's system call."""
@@ -149,7 +151,6 @@ async def answers(agent, method, path, within):
     return True
 
 
-@pytest.mark.slow
 async def test_each_kind_of_connection_between_agents_is_cut_and_repaired(walls):
     settings = {"walls": walls, "bootstrap": True, "arguments": [FAST]}
     async with LocalDatacenters(2, 2, **settings) as datacenters:

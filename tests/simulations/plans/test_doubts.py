@@ -6,6 +6,8 @@ from simulations.__main__ import main
 from simulations.plans.doubts import doubts_about
 from simulations.plans.plan import Plan
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_key_below_the_heading_of_datacenters_gets_a_warning(tmp_path, capsys):
     (tmp_path / "plan.toml").write_text("[datacenters]\neast = 3\n\nseconds = 40\n")

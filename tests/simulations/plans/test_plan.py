@@ -66,7 +66,6 @@ def test_plan_accepts_bom_utf16_and_crlf(tmp_path: Path, encoding: str) -> None:
 
 
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(25))
 def test_plans_survive_being_written_and_read(seed: int) -> None:
     plan, _ = plan_of(seed, 3.0)
@@ -228,7 +227,6 @@ def test_a_key_of_the_plan_below_a_header_is_sent_above_it(header, stray):
         Plan.parse({header: [stray] if header in {"steps", "programs"} else stray})
 
 
-@pytest.mark.slow
 def test_a_huge_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "plan.toml"
     with path.open("wb") as file:

@@ -171,7 +171,6 @@ def refusal(tmp_path, capsys, command, fields):
     return printed.err
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run", "cluster", "compare", "sweep"])
 @pytest.mark.parametrize(
     ("fields", "what"),
@@ -193,7 +192,6 @@ def test_what_no_agent_can_do_is_refused_without_advice_to_use_another_command(
     assert "gossip simulate" not in error
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run", "compare", "sweep"])
 @pytest.mark.parametrize(
     ("step", "message"),
@@ -216,7 +214,6 @@ def test_virtual_time_refuses_the_steps_that_need_processes(
     assert ("--on processes" if command == "sweep" else "simulate cluster") in error
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run", "compare", "sweep"])
 def test_a_setting_that_only_the_agent_rejects_is_refused_beforehand(tmp_path, capsys, command):
     error = refusal(tmp_path, capsys, command, {"settings": {"reconnect_timeout": 5}})

@@ -72,7 +72,6 @@ def test_a_step_that_may_have_an_effect_is_accepted(steps):
     check_effects(plan(*steps))
 
 
-@pytest.mark.slow
 def test_no_plan_is_refused_whose_steps_all_changed_something_in_one_run():
     rng = random.Random(1)
     selectors = ["all", "node-001", "node-000,node-002", "first:1", "last:2", "random:1", "dead:1"]
@@ -97,7 +96,6 @@ def test_included_plans_and_examples_are_accepted():
         check_effects(Plan.load(path))
 
 
-@pytest.mark.slow
 def test_the_file_of_a_random_plan_may_have_steps_without_effect():
     files = [json.loads(plan_of(seed, 3.0)[0].to_json()) for seed in range(20)]
     for data in files:

@@ -14,6 +14,8 @@ from simulations.plans.effects import check_effects
 from simulations.plans.file import save_plan
 from simulations.plans.plan import NoEffectError, Plan, PlanError
 
+pytestmark = pytest.mark.slow
+
 C = {"zone": "c"}
 CORE, AGENTS = {"nodes": 4}, {"datacenters": {"node": 4}}
 ZONE = ("node-002", "node-003")
@@ -94,7 +96,6 @@ def test_core_refuses_what_needs_an_agent(field):
             attempt(plan)
 
 
-@pytest.mark.slow
 @both_engines
 def test_tag_selects_by_the_tags_at_its_step_and_outlasts_a_restart(size):
     plan = zoned(
@@ -113,7 +114,6 @@ def test_tag_selects_by_the_tags_at_its_step_and_outlasts_a_restart(size):
     assert [one.node for one in record.verdicts if one.step == 5] == ["node-003"]
 
 
-@pytest.mark.slow
 @both_engines
 def test_tag_that_selects_nobody_fails_the_run(size):
     steps = step(1, "kill", "tag:zone=d"), step(1, "expect", "tag:zone=d", alive="all")
@@ -125,7 +125,6 @@ def test_tag_that_selects_nobody_fails_the_run(size):
     assert all("selects no node" in message for message in found)
 
 
-@pytest.mark.slow
 def test_node_that_where_excludes_misses_no_event():
     plan = zoned(step(2, "partition", "tag:zone=c", seconds=8), step(9, "fire", "first:1", where=C))
     record = run_virtual(plan, 1)
@@ -137,7 +136,6 @@ def test_node_that_where_excludes_misses_no_event():
     assert record.length < 60
 
 
-@pytest.mark.slow
 def test_node_that_loses_the_tag_before_the_event_arrives_misses_nothing():
     plan = zoned(
         step(2, "partition", "node-003", seconds=4),
@@ -150,7 +148,6 @@ def test_node_that_loses_the_tag_before_the_event_arrives_misses_nothing():
     assert [list(event.arrived) for event in record.events.values()] == [["node-002"]]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("returns", [False, True])
 def test_event_for_nodes_that_are_all_down_is_timed_until_they_have_it(returns):
     steps = [step(2, "kill", "tag:zone=c"), step(3, "fire", "first:1", where=C, retain=True)]
@@ -172,7 +169,6 @@ def test_event_for_nodes_that_are_all_down_is_timed_until_they_have_it(returns):
         assert len(warnings) == 1
 
 
-@pytest.mark.slow
 def test_node_that_where_selects_can_miss_the_event():
     """The sender never hears of the tag of node-001, so it leaves that node out."""
     plan = zoned(
@@ -186,7 +182,6 @@ def test_node_that_where_selects_can_miss_the_event():
     assert "never reached node-001" in message
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("retain", [False, True])
 def test_where_that_selects_nobody_in_the_senders_datacenter_fails(retain):
     fire = step(2, "fire", "east-000", where=C, retain=retain)
@@ -197,7 +192,6 @@ def test_where_that_selects_nobody_in_the_senders_datacenter_fails(retain):
     assert "where selects no node in east" in message
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sender", ["east-000", "west-000"])
 def test_event_that_is_sent_in_parts_counts_as_one(sender, monkeypatch):
     parts = []

@@ -17,8 +17,10 @@ from simulations.selftest.fuzz import fuzzer as fuzzing
 from simulations.selftest.fuzz.entries import NAMES, targets
 from simulations.selftest.fuzz.fuzzer import Target, damaged, fuzz
 
+pytestmark = pytest.mark.slow
+
 INPUTS = 50_000
-HALVES = [pytest.param(INPUTS // 2, seed, marks=pytest.mark.slow) for seed in (1, 2)]
+HALVES = [(INPUTS // 2, seed) for seed in (1, 2)]
 """In one piece, the costliest target takes 30 s of CPU, which is minutes beside the other workers."""
 QUERIES = (
     b"index=5&wait=300ms", b"wait=1h30m&stale", b"consistent=&dc=east", b"index=18446744073709551615",
@@ -38,7 +40,6 @@ ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize(("inputs", "seed"), [(3_000, 1), *HALVES])
 @pytest.mark.parametrize(
     "target", ENTRIES, ids=[f"f{rule}_{target.name}" for rule, target in enumerate(ENTRIES, 1)]
@@ -86,7 +87,6 @@ def test_a_refusal_is_no_finding() -> None:
     assert (report.findings, report.refused) == ([], 5_000)
 
 
-@pytest.mark.slow
 def test_consistently_slow_input_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuzzing, "SLOWEST", 0.002)
 
@@ -120,7 +120,6 @@ def hoard(megabytes: int) -> tuple[int, int]:
     return os.getpid(), fuzz(Target("hoard", [b"one"], keep), 1).growth
 
 
-@pytest.mark.slow
 def test_memory_growth_is_measured_in_a_fresh_process() -> None:
     ballast = b"x" * (150 << 20)  # getrusage would report the parent's peak in the child
 
@@ -143,7 +142,6 @@ def test_mutations_are_deterministic_and_rarely_leave_input_unchanged() -> None:
     assert sum(data in corpus for data in first) < 25
 
 
-@pytest.mark.slow
 def test_the_command_reports_every_entry(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["fuzz", "--inputs", "200", "--jobs", "2", "--json"]) == 0
 

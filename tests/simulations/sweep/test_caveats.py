@@ -26,7 +26,6 @@ def test_an_event_that_needed_the_final_heal_is_named(tmp_path, rate, needs_heal
     assert ("event_all_s includes time after the end" in warnings_of(tmp_path, steps)) == needs_heal
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("protocol", "relapses"), [("swim", True), ("ours", False)])
 def test_an_agreement_that_does_not_hold_is_named(tmp_path, protocol, relapses):
     """The suspicions from a short partition run out after its end."""

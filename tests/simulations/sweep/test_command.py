@@ -97,7 +97,6 @@ def test_a_virtual_row_has_the_figures_of_run_with_its_values_and_seed(capsys):
     assert re.search(r"^4 +2 +[\d.]+ m?s ", capsys.readouterr().out, re.MULTILINE)
 
 
-@pytest.mark.slow
 def test_a_run_that_fails_an_expectation_is_kept_with_its_never(capsys):
     expect = {"at": 1, "do": "expect", "nodes": "first:1", "failed": "dead:1", "within": 0.05}
     back = {"at": 1.1, "do": "restart", "nodes": "dead:1"}
@@ -112,7 +111,6 @@ def test_a_run_that_fails_an_expectation_is_kept_with_its_never(capsys):
     assert "1 of 1 run failed a check of the plan" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_a_partition_has_its_time_to_recover():
     cut = {"at": 0, "do": "partition", "label": "cut", "nodes": "last:1", "seconds": 1}
     write_plan(Path(), seconds=5, steps=[cut])
@@ -122,7 +120,6 @@ def test_a_partition_has_its_time_to_recover():
     assert 0 < float(*column("partition_recovery_s")) < 90
 
 
-@pytest.mark.slow
 def test_a_run_that_raises_is_reported_as_unmeasured(monkeypatch, capsys):
     def fail(*_arguments):
         raise RuntimeError("the nodes did not join")
@@ -136,7 +133,6 @@ def test_a_run_that_raises_is_reported_as_unmeasured(monkeypatch, capsys):
     assert "seed 1: the nodes did not join" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_a_killed_run_costs_no_other_and_is_tried_again(runs, capsys):
     runs.during = lambda task: task.seed == 2 and os.kill(os.getpid(), signal.SIGKILL)
 
@@ -160,7 +156,6 @@ def test_format_json_before_the_subcommand_prints_only_the_document(runs, monkey
     assert document["summary"][0]["mean"] == 5
 
 
-@pytest.mark.slow
 def test_the_manual_explains_every_column_and_field(runs, capsys):
     sweep("--json")
 
@@ -172,7 +167,6 @@ def test_the_manual_explains_every_column_and_field(runs, capsys):
     assert {re.sub(r"\w+_s(?=_at_least)", "NAME", name) for name in names} <= words
 
 
-@pytest.mark.slow
 def test_only_figures_with_something_to_show_get_a_plot(runs):
     assert main(["sweep", "plan.json", "--out=out", "--seeds=1"]) == 0
 
@@ -220,7 +214,6 @@ def test_an_empty_or_unknown_option_is_bad_usage(option):
 # Resuming
 
 
-@pytest.mark.slow
 def test_more_seeds_and_values_add_only_their_runs(runs):
     sweep("--vary=nodes=3")
     runs.take_seeds()
@@ -231,7 +224,6 @@ def test_more_seeds_and_values_add_only_their_runs(runs):
     assert column("false_alarms") == list("333444")
 
 
-@pytest.mark.slow
 def test_a_folder_with_the_name_of_an_included_plan_resumes(runs):
     assert sweep("--out=loss", "--seeds=1", plan="loss") == 0
     assert sweep("--out=loss", plan="loss") == 0
@@ -239,7 +231,6 @@ def test_a_folder_with_the_name_of_an_included_plan_resumes(runs):
     assert runs.take_seeds() == [1, 2]
 
 
-@pytest.mark.slow
 def test_an_edited_plan_gets_none_of_the_old_rows(runs):
     sweep("--seeds=3")
     write_plan(Path(), nodes=5)
@@ -249,7 +240,6 @@ def test_an_edited_plan_gets_none_of_the_old_rows(runs):
     assert column("false_alarms") == ["5", "5"]
 
 
-@pytest.mark.slow
 def test_other_code_gets_none_of_the_old_rows(runs, monkeypatch):
     sweep()
     monkeypatch.setattr("simulations.sweep.task.build", lambda: f"{__version__}+other")
@@ -259,7 +249,6 @@ def test_other_code_gets_none_of_the_old_rows(runs, monkeypatch):
     assert runs.take_seeds() == [1, 1, 2, 2]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_stops_the_run_keeps_the_finished_ones_and_the_command_resumes(runs, number):
     def interrupt(task):
@@ -284,7 +273,6 @@ def test_a_signal_stops_the_run_keeps_the_finished_ones_and_the_command_resumes(
     assert runs.take_seeds() == [1, 2, 3, 3, 4]
 
 
-@pytest.mark.slow
 def test_a_full_disk_stops_the_sweep_and_half_a_line_costs_only_its_run(runs, monkeypatch, capsys):
     real_open = Path.open
 
@@ -345,7 +333,6 @@ def test_a_table_that_the_user_has_edited_is_theirs(runs):
     assert files_in(OUT) == before
 
 
-@pytest.mark.slow
 def test_a_file_that_appears_during_the_sweep_is_kept_and_so_are_the_runs(runs):
     runs.during = lambda _task: (OUT / "report.html").write_text("mine")
 
@@ -357,7 +344,6 @@ def test_a_file_that_appears_during_the_sweep_is_kept_and_so_are_the_runs(runs):
     assert runs.take_seeds() == [1, 2]
 
 
-@pytest.mark.slow
 def test_the_plan_may_be_in_the_folder_or_be_its_edited_copy(runs):
     original = Path("plan.json").read_bytes()
     assert sweep("--out=.") == 0
@@ -377,7 +363,6 @@ def test_a_folder_that_another_sweep_uses_is_refused(runs, capsys):
     assert "another sweep is using out" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_a_refused_sweep_leaves_the_earlier_results(runs):
     sweep()
     before = files_in(OUT)
@@ -390,7 +375,6 @@ def test_a_refused_sweep_leaves_the_earlier_results(runs):
 # Real agents
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("vary", "said"),
     [
@@ -410,7 +394,6 @@ def test_what_only_real_agents_refuse_comes_before_the_virtual_runs(runs, vary, 
     assert not OUT.exists()
 
 
-@pytest.mark.slow
 def test_real_agents_stand_beside_virtual_time_and_a_busy_machine_is_marked(monkeypatch, capsys):
     write_plan(Path(), **ON_LOOPBACK | {"settings": {}, "steps": PLAN["steps"][1:2]})
     monkeypatch.setattr(Lateness, "warning", lambda *_: "too busy")
@@ -443,7 +426,6 @@ def test_a_workload_under_loss_has_its_counts():
     assert all(int(count) > 0 for count in column("writes_acknowledged"))
 
 
-@pytest.mark.slow
 def test_a_fault_that_this_machine_forbids_is_refused_before_the_baseline_runs():
     require_own_sockets()
     forbidden = [sys.executable, no_namespaces.__file__, "denied", *SIMULATE_WITHOUT_PLOTS]
@@ -458,7 +440,6 @@ def test_a_fault_that_this_machine_forbids_is_refused_before_the_baseline_runs()
     assert "with steps.lossy.rate=0.1, on=processes: steps[0]: loss needs network" in done.stderr
 
 
-@pytest.mark.slow
 async def test_ctrl_c_in_a_terminal_ends_the_real_programs():
     program = {"name": "app", "command": ["sh", "-c", "echo $$ > pid; exec sleep 600"]}
     write_plan(Path(), nodes=1, seconds=600, settings={}, steps=[], programs=[program])

@@ -14,6 +14,8 @@ from simulations.sweep.reading import Reading
 from simulations.sweep.task import Outcome
 from tests.support.sweeps import grid_of, results_of
 
+pytestmark = pytest.mark.slow
+
 BOTH = ("virtual", "processes")
 
 
@@ -91,7 +93,6 @@ def test_the_axis_keeps_the_values_apart(numbers, scale):
     assert spacing_of(list(numbers))[0] == scale
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("vary", ["steps[1].payload=$a_$,<b>&amp;", "nodes=3,4"])
 def test_text_stays_text_in_both_formats(tmp_path, vary):
     name = r"$\nosuch$ <script>"
@@ -104,7 +105,6 @@ def test_text_stays_text_in_both_formats(tmp_path, vary):
     assert images["png"].startswith(b"\x89PNG")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "vary",
     [
@@ -131,7 +131,6 @@ def test_no_label_touches_another_or_leaves_the_picture(tmp_path, vary):
     assert [text for text, box in boxes if not (inside(*box.min) and inside(*box.max))] == []
 
 
-@pytest.mark.slow
 def test_a_median_that_hides_missing_deliveries_is_marked(tmp_path):
     def outcome(task):
         missing = int(task.combination.values["nodes"] == 4 and task.seed == 1)

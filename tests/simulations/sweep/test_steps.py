@@ -19,6 +19,8 @@ from simulations.sweep.task import Outcome
 from simulations.sweep.words import report_lines, terminal_lines
 from tests.support.sweeps import grid_of, results_of, rows_in, write_plan
 
+pytestmark = pytest.mark.slow
+
 CALM = {"at": 0.1, "do": "fire", "nodes": "node-000", "label": "calm"}
 LINK = {"at": 0.5, "do": "delay", "nodes": "last:1", "delay": 0.03, "seconds": 1, "label": "link"}
 FAR = {"at": 1, "do": "fire", "nodes": "node-000", "label": "far"}
@@ -37,7 +39,6 @@ def plot_of(results, name):
     return Arrangement(results.grid).plot(Reading(figure, results), results)
 
 
-@pytest.mark.slow
 def test_a_fire_takes_as_long_as_its_link_even_if_a_baseline_shifts_the_steps(tmp_path):
     results = swept(tmp_path, "steps.link.delay=0,0.03,0.06", seconds=2, steps=[CALM, LINK, FAR])
 
@@ -49,7 +50,6 @@ def test_a_fire_takes_as_long_as_its_link_even_if_a_baseline_shifts_the_steps(tm
     assert list(rows[0])[-3:] == ["wan_kill_all_s_at_least", "step_calm_s", "step_far_s"]
 
 
-@pytest.mark.slow
 def test_a_kill_lasts_until_its_last_victim_is_noticed_as_an_expectation_finds_too(tmp_path):
     [row] = runs_table(swept(tmp_path, nodes=5, steps=[CRASH, SEEN])).rows
 
@@ -57,7 +57,6 @@ def test_a_kill_lasts_until_its_last_victim_is_noticed_as_an_expectation_finds_t
     assert row["step_crash_s"] > row["kill_all_s"]
 
 
-@pytest.mark.slow
 def test_the_kill_of_a_whole_datacenter_lasts_until_the_wan_pool_has_noticed(tmp_path):
     lost = {"nodes": "dc:west", "machine": True}
     seen = {"pool": "wan", "failed": "dc:west", "within": 60}
@@ -74,7 +73,6 @@ def test_the_kill_of_a_whole_datacenter_lasts_until_the_wan_pool_has_noticed(tmp
     assert float(row["step_crash_s"]) == pytest.approx(float(row["step_seen_s"]), abs=0.1)
 
 
-@pytest.mark.slow
 def test_steps_that_never_completed_have_no_time(tmp_path):
     steps = [
         CRASH,
@@ -99,7 +97,6 @@ def test_steps_that_never_completed_have_no_time(tmp_path):
     assert set(names) <= set(as_json(results)["figures"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("vary", ["nodes=3,4", "nodes=4"])
 def test_a_plot_counts_a_step_that_never_completed_and_gives_it_no_place(tmp_path, vary):
     def outcome_of(task):
@@ -113,7 +110,6 @@ def test_a_plot_counts_a_step_that_never_completed_and_gives_it_no_place(tmp_pat
     assert b"never" in images_of(plot)["svg"]
 
 
-@pytest.mark.slow
 def test_a_median_over_several_steps_is_named_and_a_single_step_is_not(tmp_path):
     results = swept(tmp_path, nodes=4, steps=[CALM, FAR, CRASH | {"at": 2, "nodes": "last:1"}])
 
@@ -147,7 +143,6 @@ def test_odd_labels_stay_distinct_and_stay_text(tmp_path):
     assert all(name in "\n".join(terminal_lines(results)) for name in figures)
 
 
-@pytest.mark.slow
 def test_the_runs_of_a_release_without_these_columns_are_kept_and_done_again(tmp_path):
     plan = write_plan(tmp_path, joined=True, steps=[CALM])
     journal = tmp_path / ".gossip-sweep" / "runs.jsonl"

@@ -13,7 +13,7 @@ from tests.simulations.witness.verdicts import STATUSES
 from tests.support.prerequisites import require_machines
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 class Run:

@@ -16,6 +16,8 @@ from tests.simulations.witness.history import History
 from tests.simulations.witness.search import JUDGES, check, simulate, tap_for
 from tests.support.shared import once
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(105)
 PACKAGE = "tests.simulations.witness"
 ON_BOTH_ENGINES = {
@@ -76,8 +78,8 @@ def product_imports(module):
     }
 
 
+@pytest.mark.search(seed=[*range(9), 29, 53, 65])
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_report_equals_the_witness(seed, tmp_path_factory, tally):
     findings = findings_of(seed, tmp_path_factory)
@@ -86,7 +88,7 @@ def test_the_report_equals_the_witness(seed, tmp_path_factory, tally):
     tally("reports compared with the witness", findings.counts)
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("datacenters", [False, True], ids=["core", "datacenters"])
@@ -99,7 +101,6 @@ def test_the_seeds_exercise_each_kind_of_comparison(datacenters, tmp_path_factor
     assert set(counts) == ON_BOTH_ENGINES | (WITH_DATACENTERS if datacenters else set())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2], ids=["core", "datacenters"])
 def test_the_taps_do_not_change_the_run(seed):
     def digest():
@@ -138,7 +139,6 @@ def test_the_command_prints_the_plan_of_one_seed(capsys):
     assert json.loads(capsys.readouterr().out) == draw(7)
 
 
-@pytest.mark.slow
 def test_the_command_runs_a_range_of_seeds(capsys):
     assert command.main(["0", "0"]) == 0
     assert capsys.readouterr().out.startswith("seed 0: right\n")

@@ -14,6 +14,8 @@ from simulations.world.trace import Trace
 from simulations.world.world import World
 from tests.support import internals
 
+pytestmark = pytest.mark.slow
+
 
 def pool(**fields):
     world = World(1, trace=Trace())
@@ -42,7 +44,6 @@ def parsed(monkeypatch):
     return pieces
 
 
-@pytest.mark.slow
 def test_a_state_with_added_changed_and_removed_members_has_the_cores_bytes():
     steps = [
         {"at": 0, "do": "kill", "nodes": "node-001"},
@@ -84,7 +85,6 @@ def test_a_forgotten_state_is_parsed(parsed, monkeypatch):
     assert parsed
 
 
-@pytest.mark.slow
 def test_a_state_is_parsed_if_its_end_differs_from_the_senders_latest(parsed, monkeypatch):
     monkeypatch.setattr("simulations.world.network.CHUNK_SIZES", (100,))
     world = pool(nodes=12)
@@ -104,7 +104,6 @@ def test_a_state_is_parsed_if_its_end_differs_from_the_senders_latest(parsed, mo
     assert len(parsed[0]) > 100  # the pieces that had matched
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plain", [0, 1])
 def test_events_take_the_cores_ways_while_members_change(plain, monkeypatch):
     steps = [

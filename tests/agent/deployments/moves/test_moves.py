@@ -29,14 +29,14 @@ from tests.agent.deployments.moves.steps import (
 from tests.agent.deployments.moves.story import Story, play
 from tests.agent.deployments.moves.truth import View
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize("change", ["clone", "leak"])
 def test_no_rule_is_broken_in_a_random_story(change):
     assert play(draw(1, [change])).violations == []
 
 
-@pytest.mark.slow
 def test_a_copy_that_first_meets_a_rebuilt_seed_repeats_no_event():
     copy = Fire("p0", "job", 3), Deploy("p0", "v1"), Copy("p0", "new", "prod")
     rebuild = Wipe("p0"), Isolate(("p0", "new")), Start("p0"), Start("new")
@@ -44,7 +44,6 @@ def test_a_copy_that_first_meets_a_rebuilt_seed_repeats_no_event():
     assert play(Story([*copy, *rebuild], has_one_seed=True)).violations == []
 
 
-@pytest.mark.slow
 def test_an_adopted_event_that_loses_to_an_unretained_one_gives_status_2():
     own = Deploy("s0", "v1"), Fire("s0", "job", 9), Deploy("s0", "v2", retain=False)
     brought = Deploy("p0", "v3"), Copy("p0", "new", "staging"), Start("new"), Calm()
@@ -58,7 +57,6 @@ def test_an_adopted_event_that_loses_to_an_unretained_one_gives_status_2():
     assert "D9 s0 last ran v2 instead of the retained v3" in judge_pool(host.pool, [silent])
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_short_search_exercises_every_situation(capsys):
     status = main([f"-seeds={len(CHANGES)}"])
@@ -72,7 +70,6 @@ def test_the_seeds_that_the_manual_names_have_every_change_and_every_pair():
     assert len({changes_of(seed) for seed in range(1, 183)}) == len(CHANGES) + len(CHANGES) ** 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("bug", MOVE_BUGS, ids=lambda bug: bug.name)
 def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
     seeds, _ = hunt(bug, seeds=1)
@@ -85,7 +82,6 @@ def test_every_rule_has_a_planted_bug():
     assert [bug.caught_by for bug in MOVE_BUGS] == ["D6", "D7", "D8", "D9", "D10", "D11"]
 
 
-@pytest.mark.slow
 def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
     needed = [Deploy("s0", "v1"), Move("s2")]
     story = Story([Stop("s1"), *needed])
@@ -98,14 +94,12 @@ def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
     assert capsys.readouterr().out.endswith(f"{Story(needed)}\n")
 
 
-@pytest.mark.slow
 def test_a_seed_repeats_exactly():
     first, second = (play(draw(5)).fleet.record.actions for _ in range(2))
 
     assert first == second
 
 
-@pytest.mark.slow
 def test_d6_a_moved_machine_that_starts_twice_bridges_no_pools():
     steps = [
         Fire("s0", "job1", 3), Deploy("s0", "v2"), Fire("p0", "job3", 1),
@@ -120,7 +114,6 @@ def test_d6_a_moved_machine_that_starts_twice_bridges_no_pools():
     assert play(Story(steps, "datacenter", has_one_seed=True, seed=199)).violations == []
 
 
-@pytest.mark.slow
 def test_d10_a_rename_during_a_power_cut_leaves_no_failed_member():
     steps = [
         Fire("s0", "job1", 1), Deploy("s0", "v2"), Fire("p0", "job3", 9),
@@ -144,7 +137,6 @@ LOSSES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("steps", LOSSES.values(), ids=LOSSES)
 def test_d11_a_member_is_told_of_its_loss_when(steps):
     site = play(Story(steps))
@@ -153,7 +145,6 @@ def test_d11_a_member_is_told_of_its_loss_when(steps):
     assert site.covered["owed, but not run"]
 
 
-@pytest.mark.slow
 def test_d11_a_copy_is_not_owed_the_backlog_of_its_original():
     backlog = Fire("s0", "job", BACKLOG), PowerCut("s2"), Deploy("s0", "v1", retain=False)
 
@@ -163,7 +154,6 @@ def test_d11_a_copy_is_not_owed_the_backlog_of_its_original():
     assert (site.violations, disk.runs, disk.told_at) == ([], [], {})
 
 
-@pytest.mark.slow
 def test_a_new_node_id_alone_repeats_and_loses_no_event():
     site = play(Story([Deploy("p0", "v1"), NewId("p1"), Fire("p0", "job")]))
 

@@ -14,6 +14,8 @@ from tests.support.agents import running
 from tests.support.firing import fire
 from tests.support.handlers import handling
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def moved(tmp_path):
@@ -27,7 +29,6 @@ async def overview(agent):
     return (await agent.get("/v1/agent/overview")).json
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("action", "retained"), [("adopt", 1), ("discard", 0)])
 async def test_events_are_shown_as_aside_until_somebody_decides(moved, one, action, retained):
     await join(moved, one)
@@ -48,7 +49,6 @@ async def test_events_are_shown_as_aside_until_somebody_decides(moved, one, acti
         assert (await overview(moved))["State"] != "aside"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("action", ["adopt", "discard"])
 async def test_a_request_for_only_some_events_changes_nothing(moved, action):
     for query in ("name=deploy", "where=app=web", "dc=other"):
@@ -74,7 +74,6 @@ async def test_an_adoption_that_is_not_stored_is_an_error(moved, tmp_path, monke
     assert (await moved.put("/v1/event/aside/adopt")).status == 500
 
 
-@pytest.mark.slow
 async def test_a_run_from_before_a_move_counts_only_if_the_new_pool_has_its_event(one, tmp_path):
     settings = {"data_dir": str(tmp_path)}
     async with running("a", datacenter="old", **settings) as a, handling(a, "latest:deploy=true"):

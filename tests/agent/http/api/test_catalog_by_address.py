@@ -12,6 +12,8 @@ from tests.support.dig import instance, register, serving
 from tests.support.forwarding import server
 from tests.support.invented import Invented
 
+pytestmark = pytest.mark.slow
+
 TAGGED = "ServiceTaggedAddresses.lan_ipv4.Address"
 FILTERS = {
     "nodes": ["Address=={0}", "Address=={0} or Address=={1}", "Node==a and Address=={0}",
@@ -21,7 +23,6 @@ FILTERS = {
 }  # fmt: skip
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "ip", ["10.0.0.1", "10.1.0.1", "10.9.9.9"], ids=["node", "service", "none"]
 )
@@ -47,7 +48,6 @@ async def test_a_reverse_lookup_costs_the_same_in_a_catalog_ten_times_as_large(i
         assert costs[1] < 1.1 * costs[0]
 
 
-@pytest.mark.slow
 async def test_the_index_gives_the_lists_of_a_scan_while_entries_move_and_go():
     dice, ips = random.Random(1), ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
     async with server("one", "dc1", bootstrap=True) as one:

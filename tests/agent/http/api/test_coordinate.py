@@ -11,6 +11,8 @@ from agent.pools.coordinates import datacenter_coordinates
 from gossip import Cluster, Config, distance
 from tests.support.agents import TestAgent, eventually, running
 
+pytestmark = pytest.mark.slow
+
 SERVER: dict[str, Any] = {"server": True, "ports": Ports(http=0, serf_lan=0, server=21297)}
 ENDPOINTS = [
     "/v1/coordinate/datacenters",
@@ -91,7 +93,6 @@ async def test_segment_filters_the_nodes(one: TestAgent) -> None:
     assert len((await one.get("/v1/coordinate/nodes")).json) == 1, "not the answer of a segment"
 
 
-@pytest.mark.slow
 async def test_a_blocking_query_ends_with_the_next_probe() -> None:
     async with AsyncExitStack() as stack:
         one, _ = await both(stack)
@@ -138,7 +139,6 @@ async def test_errors_match_consuls(one: TestAgent) -> None:
     assert (await one.put("/v1/coordinate/nodes")).status == 405
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("target", ENDPOINTS)
 async def test_with_coordinates_off_every_endpoint_says_so(target: str) -> None:
     async with running(disable_coordinates=True) as one:
@@ -153,7 +153,6 @@ async def test_with_coordinates_off_every_endpoint_says_so(target: str) -> None:
 # Datacenters
 
 
-@pytest.mark.slow
 async def test_without_a_wan_pool_our_own_datacenter_is_listed_with_its_servers() -> None:
     async with AsyncExitStack() as stack:
         _, two = await both(stack, **SERVER)
@@ -172,7 +171,6 @@ async def test_a_client_that_knows_no_server_lists_an_empty_datacenter(one: Test
     ]
 
 
-@pytest.mark.slow
 async def test_servers_of_the_wan_pool_are_listed_by_datacenter_ours_first(one: TestAgent) -> None:
     async with AsyncExitStack() as stack:
         pool = []

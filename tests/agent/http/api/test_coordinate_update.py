@@ -9,6 +9,8 @@ import pytest
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, join_wan, server
 
+pytestmark = pytest.mark.slow
+
 UPDATE = "/v1/coordinate/update"
 
 
@@ -37,7 +39,6 @@ async def lead():
         yield agent
 
 
-@pytest.mark.slow
 async def test_every_agent_accepts_and_lists_an_update(lead):
     async with server("follow", "dc1") as follow, running("web") as web:
         for agent in (follow, web):
@@ -50,7 +51,6 @@ async def test_every_agent_accepts_and_lists_an_update(lead):
                 assert entry in (await reader.get("/v1/coordinate/nodes")).json
 
 
-@pytest.mark.slow
 async def test_an_update_reaches_another_datacenter(lead):
     async with server("far", "dc2") as far:
         await join_wan(far, lead)
@@ -58,7 +58,6 @@ async def test_an_update_reaches_another_datacenter(lead):
         assert await names(far, "/v1/coordinate/nodes?dc=dc1") == ["ext", "lead"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "body", "status"),
     [(UPDATE, {"Coord": at(2)}, 200), ("/v1/catalog/deregister", {}, 404)],
@@ -76,7 +75,6 @@ async def test_update_and_deregistration_wake_blocking_queries(lead, target, bod
     assert (answer.status, answer.index) == (status, index + 1)
 
 
-@pytest.mark.slow
 async def test_a_blocking_query_at_the_leader_times_out(lead):
     index = (await lead.get("/v1/coordinate/nodes")).index
     assert (await lead.get(f"/v1/coordinate/nodes?index={index}&wait=20ms")).index == index
@@ -100,7 +98,6 @@ async def test_near_uses_sent_coordinates_of_the_same_segment(lead):
     assert await names(lead, "/v1/catalog/nodes?near=z") == ["z", "ext", "lead", "a"]
 
 
-@pytest.mark.slow
 async def test_gossip_replaces_a_coordinate_sent_for_a_member(lead):
     await put(lead, UPDATE, Node="lead", Coord=at(5))
     assert (await lead.get("/v1/coordinate/node/lead")).json[0]["Coord"] == at(5)
@@ -112,7 +109,6 @@ async def test_gossip_replaces_a_coordinate_sent_for_a_member(lead):
         assert (await lead.get("/v1/coordinate/node/lead")).json[0]["Coord"] != at(5)
 
 
-@pytest.mark.slow
 async def test_a_client_answers_from_gossip_after_the_leader_left(lead):
     async with running("web") as web:
         await join(web, lead)

@@ -17,6 +17,8 @@ from tests.support.event_logs import miss, receive_plain
 from tests.support.forwarding import KEY, server
 from tests.support.memory import objects_of
 
+pytestmark = pytest.mark.slow
+
 FEED = "/v1/event/feed"
 
 
@@ -159,7 +161,6 @@ def count_calls(monkeypatch, module, name):
     return results
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["", "pretty", "name=big"])
 async def test_waiting_readers_share_one_encoding_and_take_turns(one, monkeypatch, query):
     readers = [asyncio.create_task(page(one, f"after=now&wait=1m&{query}")) for _ in range(8)]
@@ -229,7 +230,6 @@ async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():
         assert [entry["Seq"] for entry in (await waiting)[0]] == [3]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "query", ["after=7", "after=%ff", "limit=0", "limit=-1", "limit=x", "wait=soon", "filter=a"]
 )
@@ -242,7 +242,6 @@ async def test_blocking_the_list_blocks_the_feed():
         assert (await agent.get(FEED)).status == 403
 
 
-@pytest.mark.slow
 async def test_a_token_limits_events_and_origins_also_after_a_wait():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:

@@ -12,7 +12,7 @@ from tests.support.firing import fire
 from tests.support.forwarding import two_datacenters
 from tests.support.handlers import handling
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 RARELY = "1000h"
 READER = HttpToken(
@@ -48,7 +48,6 @@ async def confirm(fleet, query=""):
     return answer, clock() - began
 
 
-@pytest.mark.sampled
 async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet):
     await fleet.register("w1", Interval=RARELY, Status="critical")
     fleet.sicken("w1", lasting=6)
@@ -60,7 +59,6 @@ async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet):
     assert 5 < seconds < 9
 
 
-@pytest.mark.slow
 async def test_a_check_that_needs_several_good_results_gets_them(fleet):
     await fleet.register("w1", Interval=RARELY, SuccessBeforePassing=3)
     fleet.sicken("w1", lasting=4)
@@ -71,7 +69,6 @@ async def test_a_check_that_needs_several_good_results_gets_them(fleet):
     assert answer["Complete"]
 
 
-@pytest.mark.slow
 async def test_extra_runs_do_not_use_up_the_failures_that_ride_out_a_restart(fleet):
     await fleet.register("w1", Interval=RARELY, FailuresBeforeCritical=3)
     fleet.sicken("w1", lasting=8)
@@ -83,7 +80,6 @@ async def test_extra_runs_do_not_use_up_the_failures_that_ride_out_a_restart(fle
     assert fleet.agents["w1"].agent.local.checks.recovered is None
 
 
-@pytest.mark.slow
 async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
     await fleet.register("w1", Interval="4s", FailuresBeforeCritical=3)
     fleet.sicken("w1")
@@ -94,7 +90,6 @@ async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
     assert answer["HasCritical"]
 
 
-@pytest.mark.slow
 async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet):
     await fleet.register("w1", Interval=RARELY)
     fleet.sicken("w1")
@@ -109,7 +104,6 @@ async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(flee
     assert seconds_later < 1
 
 
-@pytest.mark.slow
 async def test_an_old_status_confirms_nothing_to_a_client_that_may_not_have_checks_run(fleet):
     await fleet.register("w1", Interval=RARELY)
     await deploy(fleet)
@@ -135,7 +129,6 @@ async def test_a_failure_after_a_good_result_is_not_awaited(fleet):
     assert (answer["Complete"], seconds < 0.5) == (False, True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("status", ["passing", "critical"])
 async def test_a_ttl_check_is_not_awaited(fleet, status):
     check = json.dumps({"Name": "job", "TTL": "1m", "Status": status}).encode()
@@ -147,7 +140,6 @@ async def test_a_ttl_check_is_not_awaited(fleet, status):
     assert (answer["Complete"], seconds < 0.5) == (status == "passing", True)
 
 
-@pytest.mark.slow
 async def test_only_a_token_that_may_fire_the_event_runs_checks(fleet):
     await fleet.register("w1", Interval=RARELY, Status="critical")
     await deploy(fleet)
@@ -158,7 +150,6 @@ async def test_only_a_token_that_may_fire_the_event_runs_checks(fleet):
     assert (by_reader["HasCritical"], by_writer["HasCritical"]) == (True, False)
 
 
-@pytest.mark.slow
 async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
     fleet = Fleet(None, None)
     monkeypatch.setattr("agent.watches.script.run_program", fleet.handle)
@@ -175,7 +166,6 @@ async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
         assert (await last_runs(here, "deploy?dc=dc1&expect=v2"))["HasCritical"]
 
 
-@pytest.mark.slow
 async def test_a_check_that_is_removed_while_critical_counts_but_may_be_concealed(fleet):
     await fleet.register("w1")
     await deploy(fleet)
@@ -191,7 +181,6 @@ async def test_a_check_that_is_removed_while_critical_counts_but_may_be_conceale
     assert (concealed["Complete"], "service:web" in str(concealed)) == (False, False)
 
 
-@pytest.mark.slow
 async def test_a_good_check_that_is_lost_is_named_and_does_not_count(fleet):
     await fleet.register("w1")
     await deploy(fleet)

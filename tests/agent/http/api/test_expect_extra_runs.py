@@ -17,7 +17,7 @@ from tests.support.agents import eventually
 from tests.support.forwarding import join
 
 # ruff: noqa: F811 - the fixture
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 FAILED_ITS_RUNS = 'check "service:web" failed its extra runs'
 
@@ -41,7 +41,6 @@ async def broken_deployment(fleet, lasting=9999.0, **check):
     return answer
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("restart", "is_confirmed"), [(6, True), (20, False)])
 async def test_a_lock_keeps_its_holder(fleet, leader, restart, is_confirmed):
     w1 = fleet.agents["w1"]
@@ -58,7 +57,6 @@ async def test_a_lock_keeps_its_holder(fleet, leader, restart, is_confirmed):
     assert leader.store.keys.get("lock").session == session
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("start", "is_confirmed_later"), [(20, True), (9999, False)])
 async def test_a_service_is_not_reaped(fleet, start, is_confirmed_later):
     answer = await broken_deployment(fleet, lasting=start, DeregisterCriticalServiceAfter="1m")
@@ -69,7 +67,6 @@ async def test_a_service_is_not_reaped(fleet, start, is_confirmed_later):
     assert (await confirm(fleet))[0]["Complete"] == is_confirmed_later
 
 
-@pytest.mark.slow
 async def test_only_an_expectation_counts_the_failure(fleet):
     member = (await broken_deployment(fleet))["Members"]["w1"]
     plain = await last_runs(fleet.agents["ci"], "deploy?where=app=w")
@@ -78,7 +75,6 @@ async def test_only_an_expectation_counts_the_failure(fleet):
     assert (plain["Complete"], plain["HasCritical"]) == (True, False)
 
 
-@pytest.mark.slow
 async def test_a_check_that_is_critical_anyway_is_called_so(fleet):
     member = (await broken_deployment(fleet, Status="critical"))["Members"]["w1"]
 
@@ -86,7 +82,6 @@ async def test_a_check_that_is_critical_anyway_is_called_so(fleet):
     assert "OnlyExtraRuns" not in member
 
 
-@pytest.mark.slow
 async def test_the_failure_outlasts_a_new_definition_of_the_check(fleet):
     await broken_deployment(fleet)
     await fleet.register("w1", Interval="999h")  # as a reload does
@@ -96,7 +91,6 @@ async def test_the_failure_outlasts_a_new_definition_of_the_check(fleet):
     assert not answer["Complete"]
 
 
-@pytest.mark.slow
 async def test_the_failure_counts_until_enough_good_results(fleet):
     await broken_deployment(fleet, lasting=16, SuccessBeforePassing=2)
     verdicts = []
@@ -107,7 +101,6 @@ async def test_the_failure_counts_until_enough_good_results(fleet):
     assert verdicts == [False, True]
 
 
-@pytest.mark.slow
 async def test_a_rollout_does_not_pass_a_dead_service_that_is_then_removed(fleet, monkeypatch):
     await broken_deployment(fleet)
     # The rollout's own run of the check has no result yet when the handler removes it.
@@ -122,7 +115,6 @@ async def test_a_rollout_does_not_pass_a_dead_service_that_is_then_removed(fleet
     assert f"{FAILED_ITS_RUNS}, and was removed" in text
 
 
-@pytest.mark.slow
 async def test_with_a_threshold_the_member_passes_and_its_failed_runs_are_counted(fleet):
     first = await broken_deployment(fleet, FailuresBeforeCritical=3)
     await deploy(fleet)
@@ -133,7 +125,6 @@ async def test_with_a_threshold_the_member_passes_and_its_failed_runs_are_counte
     assert "FailedRuns" not in without_runs["Members"]["w1"]  # those were of the earlier handler
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("status", ["passing", "critical"])
 async def test_a_result_that_cannot_come_is_not_awaited(fleet, status):
     await fleet.register("w1", Interval=RARELY, Status=status)
@@ -145,7 +136,6 @@ async def test_a_result_that_cannot_come_is_not_awaited(fleet, status):
     assert lacks_only_a_run(answer) == (status == "passing")
 
 
-@pytest.mark.slow
 async def test_beside_such_a_check_a_regular_run_that_is_due_in_time_is_awaited(fleet):
     await fleet.register("w1", Interval="4s", Status="critical")
     await fleet.register("w1", "certificate", Interval=RARELY)
@@ -158,7 +148,6 @@ async def test_beside_such_a_check_a_regular_run_that_is_due_in_time_is_awaited(
     assert 4 < seconds < 10
 
 
-@pytest.mark.slow
 async def test_beside_such_a_check_a_heartbeat_still_has_time_to_return(fleet):
     w1 = fleet.agents["w1"]
     await fleet.register("w1", "certificate", Interval=RARELY)
@@ -186,7 +175,6 @@ async def add_alias(fleet, service):
     await asyncio.sleep(1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("what", ["maintenance", "service/maintenance/web"])
 async def test_maintenance_is_excused_on_request_with_the_aliases_that_repeat_it(fleet, what):
     await maintain(fleet, what)
@@ -199,7 +187,6 @@ async def test_maintenance_is_excused_on_request_with_the_aliases_that_repeat_it
     assert (excusing["Complete"], excusing["Members"]["w1"]["Maintenance"]) == (True, True)
 
 
-@pytest.mark.slow
 async def test_maintenance_that_was_registered_by_hand_is_excused_too(fleet):
     await fleet.register("w1")
     await deploy(fleet)
@@ -212,7 +199,6 @@ async def test_maintenance_that_was_registered_by_hand_is_excused_too(fleet):
     assert (strict["Complete"], excusing["Complete"]) == (False, True)
 
 
-@pytest.mark.slow
 async def test_a_dead_application_is_not_excused_even_behind_many_maintenances(fleet):
     await maintain(fleet, "maintenance")
     for number in range(9):  # more than a report names
@@ -226,7 +212,6 @@ async def test_a_dead_application_is_not_excused_even_behind_many_maintenances(f
     assert answer["Members"]["w1"]["Problem"] == 'check "service:web" is critical'
 
 
-@pytest.mark.slow
 async def test_neither_is_a_missing_service_nor_another_payload(fleet):
     await maintain(fleet, "maintenance")
     other = await last_runs(fleet.agents["ci"], "deploy?where=app=w&expect=v3&allow-maintenance")

@@ -15,6 +15,8 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join, server
 from tests.support.pages import ROOT
 
+pytestmark = pytest.mark.slow
+
 WITH_VALUES = (SELECTORS - FLAGS) | {
     "at-least", "expect", "flags", "for", "format", "hash", "index", "limit", "loglevel", "max_stale",
     "note", "port", "reason", "relay-factor", "request-id", "timeout", "token", "versions", "wait",
@@ -43,7 +45,6 @@ def names_read(tree, constants):
             yield constants[name.id]
 
 
-@pytest.mark.slow
 def test_each_parameter_in_the_source_is_a_flag_or_is_known_to_have_values():
     trees = [ast.parse(path.read_bytes()) for path in (ROOT / "agent/http").rglob("*.py")]
     constants = {
@@ -73,7 +74,6 @@ async def test_each_flag_in_the_openapi_document_is_a_flag_of_its_route(one):
     assert [(path, name) for path, name in described if name not in flags[path.split("{")[0]]] == []
 
 
-@pytest.mark.slow
 async def test_no_route_sees_a_false_flag(one):
     def show(call):
         raise HttpError(400, f"{call.target} {dict(call.parameters)}")
@@ -120,7 +120,6 @@ async def test_a_flag_that_is_both_on_and_off_stops_a_write_and_warns_a_read(sto
         assert answer.headers["x-gossip-warning"].endswith("only the first counts")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "query"),
     [
@@ -140,7 +139,6 @@ async def test_a_read_with_false_flags_is_the_plain_read(store, path, query):
     assert answer.headers.keys() == plain.headers.keys()
 
 
-@pytest.mark.slow
 async def test_a_false_flag_is_not_forwarded(store, monkeypatch):
     async with running("web", **encrypted(KEY)) as web:
         await join(web, store)

@@ -15,13 +15,14 @@ from tests.support.event_logs import miss, receive_plain
 from tests.support.firing import ID
 from tests.support.memory import objects_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def always_indexed(monkeypatch):
     monkeypatch.setattr(log_reader, "NEAR", -1)
 
 
-@pytest.mark.slow
 async def test_a_read_costs_the_same_in_a_log_ten_times_as_long(one):
     await fire(one, "deploy", *["tick"] * 50)
     short = await calls_of(lambda: page(one, "name=deploy"))
@@ -48,7 +49,6 @@ async def test_whole_names_match_in_both_formats_and_losses_are_reported(one):
     assert await page(one, "name=other") == ([entries[2]], cursor)
 
 
-@pytest.mark.slow
 async def test_the_index_gives_the_pages_of_a_scan_while_the_log_drops_entries(monkeypatch):
     monkeypatch.setattr(log_reader, "BATCH", 3)
     monkeypatch.setattr(event_names, "INDEXED_PER_TURN", 4)
@@ -88,7 +88,6 @@ async def test_a_held_event_of_another_name_stops_the_cursor():
         assert names((await page(one, f"name=a&after={cursor}&wait=1m"))[0]) == ["a"]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("always_indexed")
 async def test_the_index_forgets_the_names_that_the_log_has_dropped(monkeypatch):
     monkeypatch.setattr(event_names, "SPARE", 2)

@@ -11,6 +11,8 @@ from agent.http.endpoint import Methods
 from tests.support.agents import eventually
 lazy from tests.support.agents import TestAgent
 
+pytestmark = pytest.mark.slow
+
 WEB = {"Name": "web", "ID": "web-1", "Port": 80, "Tags": ["a"], "Check": {"TTL": "30s"}}
 DB = {"Name": "db", "Port": 81}
 
@@ -25,7 +27,6 @@ async def services(leader: TestAgent) -> TestAgent:
     return leader
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "expression", "left"),
     [
@@ -69,7 +70,6 @@ def names(data: Any) -> list[str]:
     return [next(one[key] for key in keys if key in one) for one in items]
 
 
-@pytest.mark.slow
 async def test_every_read_rejects_unsupported_filters_and_scopes(services: TestAgent) -> None:
     for route in ROUTES:
         if route.methods is not Methods.READ or not route.path.startswith("/v1/"):
@@ -80,13 +80,11 @@ async def test_every_read_rejects_unsupported_filters_and_scopes(services: TestA
             assert answer.status == 400, (path, query)
 
 
-@pytest.mark.slow
 async def test_segment_filters_the_members(services: TestAgent) -> None:
     for query, count in {"": 1, "segment=_all": 1, "segment=": 1, "segment=x": 0}.items():
         assert len((await services.get(f"/v1/agent/members?{query}")).json) == count
 
 
-@pytest.mark.slow
 async def test_always_empty_lists_have_consuls_format(services: TestAgent) -> None:
     for path in ("catalog/connect/web", "health/connect/web", "health/ingress/web"):
         answer = await services.get(f"/v1/{path}")

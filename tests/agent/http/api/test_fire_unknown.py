@@ -11,6 +11,8 @@ from tests.support.agents import eventually, raw_exchange, running
 from tests.support.firing import fire, logged
 from tests.support.forwarding import two_datacenters
 
+pytestmark = pytest.mark.slow
+
 IGNORED = "Unknown parameters were ignored: "
 
 
@@ -72,7 +74,6 @@ async def test_other_unknown_parameters_are_named_and_the_event_is_fired():
         ("dryrnu", "no dry run"),
     ],
 )
-@pytest.mark.sampled
 @pytest.mark.virtual_time
 async def test_a_parameter_that_may_be_meant_to_select_is_refused(query, advice):
     async with running(tags={"app": "web"}) as one:
@@ -152,7 +153,6 @@ async def test_what_clients_send_draws_no_warning():
     assert {one["name"] for one in described["put"]["parameters"] if one["in"] == "query"} <= KNOWN
 
 
-@pytest.mark.slow
 async def test_the_warning_comes_once_from_other_datacenters():
     async with two_datacenters() as (east, *_):
         for datacenter in ("dc2", "*"):

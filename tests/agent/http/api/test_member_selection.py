@@ -16,6 +16,8 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, server
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 MEMBERS, READY, TARGETS = "/v1/agent/members?", "/v1/agent/ready?", "/v1/agent/targets?port=9100&"
 SELECTING = (MEMBERS, READY, TARGETS)
 WARNING = "x-gossip-warning"
@@ -180,7 +182,6 @@ async def test_ready_waits_for_a_real_member_and_its_tags(one):
         assert (await task).text == "Ready"
 
 
-@pytest.mark.slow
 async def test_requests_with_one_selection_share_a_count(pool, monkeypatch):
     one, others = pool
     probe = f"{READY}at-least=3&where=app=web"
@@ -262,7 +263,6 @@ async def test_counting_needs_a_token_and_sees_only_its_members():
         assert (await task).status == 403
 
 
-@pytest.mark.slow
 async def test_a_token_that_is_destroyed_during_the_wait_learns_nothing():
     acls = {"acl_datacenter": "dc1", "acl_master_token": "master", "acl_default_policy": "deny"}
     async with server("lead", "dc1", KEY, bootstrap=True, **acls) as one:

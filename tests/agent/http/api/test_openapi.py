@@ -38,7 +38,6 @@ def test_a_new_route_cannot_be_left_undescribed(path):
         document([replace(next(iter(ROUTES)), path=path)])
 
 
-@pytest.mark.slow
 def test_the_description_is_not_loaded_at_the_start():
     program = "import sys, agent.daemon.run, agent.http.api.routes; print(*sys.modules)"
     assert "openapi" not in subprocess.check_output([sys.executable, "-c", program], text=True)
@@ -48,7 +47,6 @@ def test_the_plugin_of_schemathesis_is_not_loaded(pytestconfig):
     assert pytestconfig.pluginmanager.is_blocked("schemathesis")
 
 
-@pytest.mark.slow
 async def test_ordinary_requests_get_described_responses(agent):
     """Generated requests seldom name a member or an event that exists."""
     retried = f"id={UUID(int=1)}&receipts&member=two&member=gone&member=nobody"

@@ -21,6 +21,8 @@ from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests import ROOT
 from tests.support.agents import HASTY, WAN, Answer, TestAgent, eventually, running
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = encode_key(b"a" * 32), encode_key(b"b" * 32)
 PATH = "/v1/operator/keyring"
 
@@ -83,7 +85,6 @@ async def test_servers_keep_both_rings_in_files_and_clients_one(tmp_path: Path) 
     assert not local_file(tmp_path / "client", "remote").exists()
 
 
-@pytest.mark.slow
 async def test_disabled_keyring_files_are_not_written(tmp_path: Path) -> None:
     async with pair(tmp_path, disable_keyring_file=True) as (server, _):
         assert (await change(server, "POST", NEW)).status == 200
@@ -138,7 +139,6 @@ async def test_r49_self_warns_as_long_as_a_verify_flag_is_off() -> None:
     assert "encrypt_verify_incoming is off" in stats["agent"]["warnings"]
 
 
-@pytest.mark.slow
 async def test_keys_are_listed_per_pool_the_wan_first(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, _):
         wan, lan = (await server.get(PATH)).json
@@ -155,7 +155,6 @@ async def test_keys_are_listed_per_pool_the_wan_first(tmp_path: Path) -> None:
     assert wan == lan | {"WAN": True, "Keys": {OLD: 1}, "PrimaryKeys": {OLD: 1}, "NumNodes": 1}
 
 
-@pytest.mark.slow
 async def test_a_rotation_reaches_every_member_and_its_file(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, client):
         for method, key, expected in (
@@ -173,7 +172,6 @@ async def test_a_rotation_reaches_every_member_and_its_file(tmp_path: Path) -> N
         assert json.loads(local_file(tmp_path / "server", "remote").read_text()) == [NEW]
 
 
-@pytest.mark.slow
 async def test_refusals_name_pool_and_node(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, _):
         missing = await change(server, "PUT", NEW)
@@ -184,7 +182,6 @@ async def test_refusals_name_pool_and_node(tmp_path: Path) -> None:
     assert "server: Removing the primary key is not allowed" in primary.text
 
 
-@pytest.mark.slow
 async def test_a_client_leaves_the_keys_to_a_server_even_if_that_is_down() -> None:
     async with running("client", encrypt=OLD) as client:
         async with running("server", encrypt=OLD, **WAN) as server:
@@ -201,7 +198,6 @@ async def test_a_client_leaves_the_keys_to_a_server_even_if_that_is_down() -> No
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("leaves", "text"), [(True, "server is down"), (False, "no news of")])
 async def test_a_restarted_client_remembers_a_server_that_stopped_last(tmp_path, leaves, text):
     settings = {"encrypt": OLD, "data_dir": str(tmp_path), "node_id": ""}
@@ -224,7 +220,6 @@ async def test_a_client_that_has_not_joined_changes_no_key(one: TestAgent) -> No
         assert ring(new) == [OLD]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("announce", ["promise_return", "hold"])
 async def test_clients_rotate_unless_a_member_is_going_to_return(announce: str) -> None:
     async with running("a", encrypt=OLD) as a, running("b", encrypt=OLD) as b:
@@ -245,7 +240,6 @@ async def test_clients_rotate_unless_a_member_is_going_to_return(announce: str) 
         assert (status, ring(a), ring(b)) == (0, [NEW], [NEW]), output
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("method", "query", "body", "status", "text"),
     [
@@ -303,7 +297,6 @@ def test_a_member_cannot_add_a_line_to_the_error() -> None:
 # The command line
 
 
-@pytest.mark.slow
 async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, client):
         code, out, err = await cli(server, "keyring", "-rotate", "-", stdin=f"{NEW}\n")
@@ -324,7 +317,6 @@ async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: 
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["-list", f"-install={NEW}", "-rotate"])
 async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str) -> None:
     async with running(**WAN) as agent:
@@ -334,7 +326,6 @@ async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str)
     assert "set encrypt on every agent and restart it, with encrypt_verify_incoming and" in err
 
 
-@pytest.mark.slow
 async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Path) -> None:
     async with pair(tmp_path, pool=HASTY) as (server, client):
         await client.agent.stop()
@@ -356,7 +347,6 @@ async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Pat
     assert OLD not in out
 
 
-@pytest.mark.slow
 async def test_reachability_and_queries_from_the_command_line(tmp_path: Path) -> None:
     pool = {"query_timeout_mult": 100}  # `reachability` waits these 2 s
     async with pair(tmp_path, pool=pool) as (server, client):
@@ -411,7 +401,6 @@ async def test_a_filter_that_excludes_everybody_gets_no_reply(one: TestAgent) ->
     assert answer.json["Replies"] == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "body", "status", "text"),
     [

@@ -7,6 +7,8 @@ import pytest
 from agent.config.schema import Ports
 from tests.support.agents import HASTY, eventually, running
 
+pytestmark = pytest.mark.slow
+
 NOT_READY = "Not ready: this agent has not met another member: "
 KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
 
@@ -35,7 +37,6 @@ async def test_an_agent_without_seeds_is_ready(one):
     assert await probe(one) == "Ready"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("setting", ["retry_join", "start_join"])
 async def test_a_seed_that_names_only_the_agent_counts_once_it_is_looked_up(ports, setting):
     port = ports.take()
@@ -46,7 +47,6 @@ async def test_a_seed_that_names_only_the_agent_counts_once_it_is_looked_up(port
         await says(first, "Ready")
 
 
-@pytest.mark.slow
 async def test_the_latest_lookup_decides_and_an_answer_of_its_own_does_not(ports, tmp_path):
     port = ports.take()
     own = f"127.0.0.1:{port}"
@@ -60,7 +60,6 @@ async def test_the_latest_lookup_decides_and_an_answer_of_its_own_does_not(ports
         await says(pod, "Ready")
 
 
-@pytest.mark.slow
 async def test_a_wrong_key_is_not_ready_until_it_meets_the_same_wrong_key(ports):
     port = ports.take()
     async with running("pool", encrypt=KEY) as pool:
@@ -75,7 +74,6 @@ async def test_a_wrong_key_is_not_ready_until_it_meets_the_same_wrong_key(ports)
                 await says(second, "Ready")
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_meeting_a_member_counts_for_the_rest_of_the_run_and_no_longer(ports, tmp_path):
     port = ports.take()

@@ -17,6 +17,8 @@ from tests.support.firing import fire
 from tests.support.forwarding import two_datacenters
 from tests.support.handlers import handling
 
+pytestmark = pytest.mark.slow
+
 ALL = "/v1/event/retained?"
 LOCAL = "/v1/event/retained?local"
 WEB = b'{"Name": "web", "Tags": ["blue"]}'
@@ -61,7 +63,6 @@ async def test_a_misspelled_local_gets_a_warning():
         assert "x-gossip-warning" not in (await one.get(f"{LOCAL}&name=a&wait=1s")).headers
 
 
-@pytest.mark.slow
 async def test_the_last_local_event_is_the_one_that_a_handler_runs(tmp_path, monkeypatch):
     monkeypatch.setattr(retained_events, "SETTLE", 0)
     ours = ["member=one", "node=^on", "member-tag=app=^w", "service=web&tag=blue", "where=app=web"]
@@ -80,7 +81,6 @@ async def test_the_last_local_event_is_the_one_that_a_handler_runs(tmp_path, mon
         assert payloads(await one.get(f"{LOCAL}=false&pretty")) == ours + others
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("method", "target", "body", "expected"),
@@ -107,7 +107,6 @@ async def test_a_reader_wakes_at_once_when_its_answer_changes(method, target, bo
         assert payloads(answer) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_other_changes_leave_a_reader_waiting():
     async with running() as one:
@@ -124,7 +123,6 @@ async def test_other_changes_leave_a_reader_waiting():
         await eventually(lambda: not one.agent.cluster.internals.retained_events.followers)
 
 
-@pytest.mark.slow
 async def test_after_a_restart_the_index_is_equal_only_if_the_answer_is(tmp_path):
     async def index(app, *, fires=False):
         async with running(data_dir=str(tmp_path), tags={"app": app}) as one:
@@ -135,7 +133,6 @@ async def test_after_a_restart_the_index_is_equal_only_if_the_answer_is(tmp_path
     assert await index("web", fires=True) == await index("web") != await index("db")
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_new_agent_gives_no_empty_list_before_it_has_the_table(monkeypatch):
     compare, may_fetch = Spreading.compare_with, asyncio.Event()
@@ -159,7 +156,6 @@ async def test_a_new_agent_gives_no_empty_list_before_it_has_the_table(monkeypat
         assert payloads(await reader) == ["blue"]
 
 
-@pytest.mark.slow
 async def test_no_turn_of_the_loop_during_a_join_gives_an_empty_list():
     async with running("old") as old, running("new", retry_join=(old.gossip,)) as new:
         await fire(old, "color?retain", b"blue")
@@ -172,7 +168,6 @@ async def test_no_turn_of_the_loop_during_a_join_gives_an_empty_list():
         await joining
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_reader_wakes_when_its_list_becomes_complete(monkeypatch):
     async with running() as one:
@@ -185,7 +180,6 @@ async def test_a_reader_wakes_when_its_list_becomes_complete(monkeypatch):
             assert (await readers)[0].json["Complete"]
 
 
-@pytest.mark.slow
 async def test_readers_share_one_answer_and_cost_an_ordinary_event_nothing(one, monkeypatch):
     looks, renderings = Mock(wraps=retained.shared_json), Mock(wraps=retained.render_retained)
     async with reading(one, LOCAL, count=20) as readers:
@@ -199,7 +193,6 @@ async def test_readers_share_one_answer_and_cost_an_ordinary_event_nothing(one, 
         assert renderings.call_count == 1
 
 
-@pytest.mark.slow
 async def test_another_datacenter_blocks_but_has_no_local_list():
     async with two_datacenters() as (client, _, two, _):
         async with reading(client, f"{ALL}dc=dc2", at=two) as readers:

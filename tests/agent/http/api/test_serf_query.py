@@ -12,6 +12,8 @@ from agent.watches.watcher import Watches
 from tests.support.agents import eventually, running
 lazy from tests.support.agents import TestAgent
 
+pytestmark = pytest.mark.slow
+
 LONG = "timeout=60s"
 """Longer than the test timeout, so a query that waits this long fails the test."""
 
@@ -39,7 +41,6 @@ def senders(answer: Any, kind: str) -> list[str]:
     return sorted(reply["From"] for reply in answer.json["Replies"] if reply["Type"] == kind)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "acks", "answers"),
     [
@@ -66,7 +67,6 @@ async def test_a_query_ends_when_all_have_answered(
     assert (senders(answer, "ack"), senders(answer, "response")) == (acks, answers)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_query_waits_for_members_that_may_answer(pool: list[TestAgent]) -> None:
     pool[0].agent.answering.append(lambda _name: True)  # as with a stream of the RPC
@@ -118,7 +118,6 @@ async def says_nothing(_query):
     return None
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("handler", "state", "problem"),
@@ -141,7 +140,6 @@ async def test_the_answer_says_how_a_handler_fared(pool, handler, state, problem
     assert (answer.json["Problem"], answer.json["Replies"]) == (problem, [])
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_handler_that_outlasts_the_query_is_a_problem(pool):
     pool[1].agent.cluster.query_handlers.others.append(lambda _query: asyncio.Future())
@@ -152,7 +150,6 @@ async def test_a_handler_that_outlasts_the_query_is_a_problem(pool):
     assert "still running" in answer.json["Problem"]
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_slow_answer_is_no_problem(pool):
     async def slow(_query):
@@ -170,7 +167,6 @@ async def test_a_slow_answer_is_no_problem(pool):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_member_that_does_not_reply_is_a_problem(pool):
     await pool[2].agent.cluster.close()
@@ -180,7 +176,6 @@ async def test_a_member_that_does_not_reply_is_a_problem(pool):
     assert answer.json["Problem"] == "no reply from 1 of 2 members"
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_sender_that_does_not_ask_for_outcomes_gets_none(pool):
     pool[1].agent.cluster.on_query("job", fails)
@@ -207,7 +202,6 @@ async def test_of_two_handlers_one_may_answer_and_the_other_fail(one, failing):
     assert answer.json["Outcomes"] == [{"From": "one", "State": "failed", "Exit": 3}]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("selector", ["dc=dc2", "service=web", "filter=x", "tag=a=b&tag=all"])
 async def test_a_selector_that_cannot_be_applied_is_refused(one, selector):
     assert (await one.put(f"/v1/agent/query/wipe?{selector}")).status == 400

@@ -1,7 +1,5 @@
 """The standard error of a failed handler is for every user of an agent, since any may fire again."""
 
-import pytest
-
 from tests.agent.acl.test_own_tokens import CI, TOKENS, WEAK, remote
 from tests.support.firing import fire, trio
 from tests.support.handlers import handling
@@ -9,7 +7,6 @@ from tests.support.handlers import handling
 RECEIPTS = "/v1/event/receipts/deploy"
 
 
-@pytest.mark.slow
 async def test_a_member_that_has_not_fired_shows_it_to_those_who_may_read_the_event():
     script = "latest:deploy=echo no space >&2; exit 3"
     async with trio(http_tokens=TOKENS) as (a, b, c), handling(b, script):

@@ -11,7 +11,7 @@ from gossip.wire.report import RolloutOptions
 from tests.agent.http.api.test_last_runs import last_runs, step
 from tests.support.agents import eventually, running
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
 async def dropped(*_):
@@ -30,7 +30,6 @@ async def pair():
         yield one, two
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("connect", "outcome"), [(dropped, "timed out after 3 s"), (refused, "refused")]
 )

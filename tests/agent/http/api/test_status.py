@@ -36,7 +36,6 @@ async def test_a_bootstrap_server_is_its_own_leader(settings: dict[str, Any]) ->
         assert await status(server) == ("127.0.0.1:21299", ["127.0.0.1:21299"])
 
 
-@pytest.mark.slow
 async def test_others_see_the_bootstrap_server_and_its_followers() -> None:
     follower: dict[str, Any] = {"server": True, "ports": Ports(http=0, serf_lan=0, server=21298)}
     async with (

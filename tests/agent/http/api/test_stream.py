@@ -120,7 +120,6 @@ async def test_unknown_and_blocked_parts_and_a_missing_pool_are_refused():
             assert (await agent.get(f"/v1/agent/stream?{query}")).status == status
 
 
-@pytest.mark.slow
 async def test_a_token_sees_only_its_share_until_it_is_revoked():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     settings = SERVER | encrypted(KEY) | acls

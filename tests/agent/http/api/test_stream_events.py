@@ -17,6 +17,8 @@ from tests.support.agents import eventually, running
 from tests.support.event_logs import miss
 from tests.support.pages import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 async def burst(agent, names, payload=b""):
     """Log events in one turn of the loop, as a catch-up does."""
@@ -169,7 +171,6 @@ async def test_a_pause_is_bounded_in_time_and_in_bytes(limits):
             await eventually(lambda: agent.http.gate.timed_out == 1)
 
 
-@pytest.mark.slow
 async def test_the_command_follows_a_name_through_a_burst(one):
     await fire(one, "a")
     arguments = "events", "-follow", "-name=a", f"-http-addr=127.0.0.1:{one.port}"

@@ -17,6 +17,8 @@ from tests.support.forwarding import join, server
 from tests.support.tls import PROVED, Certificates
 lazy from tests.support.agents import Answer, TestAgent
 
+pytestmark = pytest.mark.slow
+
 TOKENS = {
     "acl_token": "t-default",
     "acl_agent_token": "t-agent",
@@ -30,7 +32,6 @@ async def put(agent: TestAgent, kind: str, body: Any) -> Answer:
     return await agent.put(f"/v1/agent/token/{kind}", data)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("kind", "setting"),
     [
@@ -90,7 +91,6 @@ def test_the_route_declares_that_it_is_secret_and_serves_this_agent_only() -> No
     assert (route.secret, route.forwards, route.writes) == (True, Forwards.NEVER, True)
 
 
-@pytest.mark.slow
 async def test_each_write_uses_the_same_token_as_in_consul(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -130,7 +130,6 @@ async def test_each_write_uses_the_same_token_as_in_consul(
         assert sent["GET /v1/catalog/node/web"] == "t-default"
 
 
-@pytest.mark.slow
 def test_a_token_that_was_changed_is_hidden_in_the_log(tmp_path: Path) -> None:
     with started(*client(tmp_path), "-log-level=TRACE") as agent:
         agent.until("Log data")

@@ -19,8 +19,8 @@ def findings_of(seed, steps, tmp_path_factory):
     return once(tmp_path_factory, name, lambda: check_on_sqlite(seed, steps))
 
 
+@pytest.mark.search(seed=[2, 4])
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("seed", "steps"),
     [
@@ -34,6 +34,7 @@ def test_a_changed_body_has_a_higher_index_and_wakes_its_readers(seed, steps, tm
     assert not findings.faults, findings.describe()
 
 
+@pytest.mark.search(seed=[100])
 @pytest.mark.any_seed
 @pytest.mark.system
 @pytest.mark.parametrize("seed", [100, 101, 102])
@@ -43,7 +44,7 @@ def test_no_read_misses_a_change_on_etcd(seed, tmp_path):
     assert not findings.faults, findings.describe()
 
 
-@pytest.mark.slow
+@pytest.mark.search
 @pytest.mark.gathers
 def test_the_seeds_change_the_body_of_every_route(tmp_path_factory):
     changes = Counter()
@@ -65,21 +66,18 @@ def test_the_search_filters_every_route_that_has_filters():
         assert is_filtered == (route.filters is not None), route.path
 
 
-@pytest.mark.slow
 def test_the_search_notices_a_topic_that_covers_too_little(monkeypatch):
     monkeypatch.setattr("agent.http.api.catalog.INSTANCES", SERVICES)
 
     assert "the body changed at the same index" in check_on_sqlite(4).describe()
 
 
-@pytest.mark.slow
 def test_the_search_notices_a_reader_that_is_not_woken(monkeypatch):
     monkeypatch.setattr(Watch, "wake_keys", lambda *_: None)
 
     assert "a blocked read did not get the new body" in check_on_sqlite(4).describe()
 
 
-@pytest.mark.slow
 def test_the_search_notices_a_restart_that_forgets_a_removal(monkeypatch):
     monkeypatch.setattr(Mirror, "mark_all_changed", lambda _: None)
 

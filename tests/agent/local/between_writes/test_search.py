@@ -7,6 +7,8 @@ import pytest
 from tests.agent.local.between_writes.draw import draw
 from tests.agent.local.between_writes.play import play
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(200)
 KINDS = {
     "Reload",
@@ -26,8 +28,8 @@ KINDS = {
 }
 
 
+@pytest.mark.search(seed=[*range(25), 52])
 @pytest.mark.any_seed
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_write_leaves_a_wrong_state(seed, tally):
     outcome = play(draw(seed))
@@ -38,13 +40,11 @@ def test_no_write_leaves_a_wrong_state(seed, tally):
     tally("the catalog between writes", outcome.counts)
 
 
-@pytest.mark.slow
 def test_the_first_seeds_draw_each_kind_of_operation():
     counts = sum((play(draw(seed)).counts for seed in SEEDS[:25]), Counter())
 
     assert {kind for kind in KINDS if counts[kind] < 3} == set()
 
 
-@pytest.mark.slow
 def test_a_seed_repeats_its_writes():
     assert play(draw(1)).trace == play(draw(1)).trace

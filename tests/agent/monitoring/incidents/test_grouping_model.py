@@ -22,6 +22,8 @@ from tests.support.agents import running
 from tests.support.effort import MACHINES
 from tests.support.invented import Invented
 
+pytestmark = pytest.mark.slow
+
 NAMES = "abcdef"
 SOME = st.lists(st.sampled_from(NAMES), min_size=1, unique=True)
 QUIET = {"probe_interval": 3600, "probe_timeout": 1800, "gossip_interval": 60}
@@ -149,7 +151,7 @@ class GroupingMachine(RuleBasedStateMachine):
                 self.loop.run_until_complete(self.stack.aclose())
 
 
-TestGrouping = pytest.mark.slow(GroupingMachine.TestCase)
+TestGrouping = GroupingMachine.TestCase
 # Each history starts agents. Short ones can be read without shrinking, which would take minutes.
 TestGrouping.settings = settings(
     MACHINES,

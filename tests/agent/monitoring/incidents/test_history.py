@@ -15,7 +15,7 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import join, join_wan, server
 from tests.support.invented import Invented
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 SETTLED = grouping.SETTLING + 1
 QUIET = {"probe_interval": 3600, "probe_timeout": 1800, "gossip_interval": 60}
@@ -95,7 +95,6 @@ async def test_a_member_that_stays_down_after_a_partition_is_a_failure():
     assert (partition["Members"], partition["Ending"]) == (["a", "b"], "returned")
 
 
-@pytest.mark.slow
 async def test_flapping_is_one_entry_and_a_lasting_failure_is_another():
     async with watching(*"abc") as (agent, others):
         for _ in range(7):
@@ -194,7 +193,6 @@ async def test_an_incident_keeps_its_length_when_the_clock_is_set(monkeypatch, s
         assert [round(seconds(entry)) for entry in await entries(agent)] == [15]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "text"),
     [(State.LEFT, "left and came back"), (State.FAILED, "failed and returned, one after another")],
@@ -211,7 +209,6 @@ async def test_a_rolling_restart_of_100_members_is_one_line(state, text):
         assert [one["Members"] for one in await entries(agent, "member=w50", kinds)] == [["w50"]]
 
 
-@pytest.mark.slow
 async def test_10000_members_make_few_entries_within_the_size(tmp_path):
     names = [f"web-{n}" for n in range(10_000)]
     async with watching(*names, data_dir=str(tmp_path)) as (agent, others):
@@ -227,7 +224,6 @@ async def test_10000_members_make_few_entries_within_the_size(tmp_path):
     assert (tmp_path / "history.log").stat().st_size < ledger.MAX_ENTRY_BYTES
 
 
-@pytest.mark.slow
 async def test_a_lost_datacenter_and_a_missing_leader_are_incidents():
     async with (
         server("one", "dc1", dev=True, pool=STEADY) as one,
@@ -250,7 +246,6 @@ async def test_a_lost_datacenter_and_a_missing_leader_are_incidents():
             assert await lines(web) == [("dc1 had no leader (returned)", False)]
 
 
-@pytest.mark.slow
 async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
     async with (
         running("one", pool=STEADY) as one,
@@ -268,7 +263,6 @@ async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
     assert (second.id, second.start) == (first.id, pytest.approx(first.start, abs=2))
 
 
-@pytest.mark.slow
 async def test_a_restart_resumes_or_ends_incidents_and_explain_knows_the_past(tmp_path):
     async with watching(*"abcd", data_dir=str(tmp_path)) as (agent, others):
         others.fail(*"abc", tcp=Tcp.REFUSED)
@@ -329,7 +323,6 @@ async def test_only_a_step_of_the_clock_moves_an_open_incident(monkeypatch, slep
     assert explained["For"] == f"{(slept + 130) // 60} minutes"
 
 
-@pytest.mark.slow
 async def test_a_token_learns_no_hidden_name():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" {policy="read"} node "web" {policy="read"} event "d" {policy="read"}'
@@ -362,7 +355,6 @@ async def test_a_token_learns_no_hidden_name():
     assert [one["Name"] for one in seen["Events"]] == ["deploy"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("since", ["12", "-1h", "0", "1e9d", "%00"])
 async def test_a_wrong_since_is_refused(since):
     async with running(pool=QUIET) as agent:

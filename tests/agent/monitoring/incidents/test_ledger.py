@@ -14,7 +14,7 @@ from agent.monitoring.incidents.wording import describe
 from gossip.system.machine import machine_of
 from tests import ROOT
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 
 @pytest.fixture
@@ -48,7 +48,6 @@ def gaps(ledger):
     return [(one.subject, one.start, one.end) for one in found]
 
 
-@pytest.mark.slow
 async def test_whatever_is_cut_off_or_damaged_lies_in_a_gap(path, caplog):
     times = dict(zip("abc", await add(await opened(path), *"abc"), strict=True))
     data = path.read_bytes()
@@ -91,7 +90,6 @@ async def test_a_full_disk_is_a_gap_and_a_later_write_loses_nothing(path, monkey
     assert {one.id for one in (await opened(path)).entries.values()} > set("abcde")
 
 
-@pytest.mark.slow
 async def test_the_size_is_fixed_and_events_displace_no_incident(path, caplog):
     ledger = await opened(path)
     await add(ledger, "first")

@@ -13,6 +13,8 @@ from agent.monitoring.survey import Report
 from tests.agent.incidents.fleet import EXPECT_BACK
 from tests.agent.monitoring.incidents.test_quick_returns import TOLD, messages, stop_server
 
+pytestmark = pytest.mark.slow
+
 EXPECTED = r"The server a is expected back by \d\d:\d\d UTC: wait for it\."
 LATE = r"The server a was expected back by \d\d:\d\d UTC: start it\."
 FAILED = r"The server a has failed: start it\."
@@ -29,7 +31,6 @@ def alarm(fleet):
     return text.replace("`", "")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("how", "step"), [("stops", EXPECTED), ("leaves", EXPECTED), ("dies", FAILED)]
 )
@@ -54,7 +55,6 @@ def test_all_views_name_the_server_and_the_alarm_is_not_held(play, how, step):
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_a_server_that_becomes_late_changes_the_words_and_sends_no_second_alarm(play):
     async def story(pool, fleet):
         await stop_server(fleet)
@@ -67,7 +67,6 @@ def test_a_server_that_becomes_late_changes_the_words_and_sends_no_second_alarm(
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_the_alarm_after_a_hold_does_not_advise_waiting(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", HOLD)
@@ -81,7 +80,6 @@ def test_the_alarm_after_a_hold_does_not_advise_waiting(play):
     play(story, server="a")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_planned", [True, False])
 def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, is_planned):
     async def story(pool, fleet):
@@ -113,7 +111,6 @@ def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, i
     play(story, server="a", prepare=open_server_port)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_planned", [True, False])
 def test_the_former_name_of_a_server_breaks_no_hold_and_is_not_to_be_started(play, is_planned):
     async def story(pool, fleet):
@@ -134,7 +131,6 @@ def test_the_former_name_of_a_server_breaks_no_hold_and_is_not_to_be_started(pla
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", EXPECT_BACK + 3600)
@@ -147,7 +143,6 @@ def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_a_newcomer_does_not_miss_a_server_that_was_forced_to_leave(play):
     async def story(pool, fleet):
         await fleet.stop("c")
@@ -163,7 +158,6 @@ def test_a_newcomer_does_not_miss_a_server_that_was_forced_to_leave(play):
     play(story, server="a")
 
 
-@pytest.mark.slow
 def test_a_hidden_server_is_not_named_and_the_history_stores_none(play):
     async def story(_pool, fleet):
         await stop_server(fleet)

@@ -24,9 +24,7 @@ async def fail_in_turn(pool, count):
     return alarms
 
 
-@pytest.mark.parametrize(
-    ("count", "step"), [pytest.param(5, 1, marks=pytest.mark.quick), (8, -1), (20, 1)]
-)
+@pytest.mark.parametrize(("count", "step"), [(5, 1), (8, -1), (20, 1)])
 def test_each_check_has_its_own_alarm_and_its_own_end(play, count, step):
     async def story(pool, _):
         alarms = await fail_in_turn(pool, count)

@@ -16,6 +16,8 @@ from tests import ROOT
 from tests.agent.monitoring.incidents.checked_pool import DELAY
 from tests.support.agents import agent_config
 
+pytestmark = pytest.mark.slow
+
 LASTS = DELAY + 5
 FILE = "past-troubles"
 
@@ -97,7 +99,6 @@ def test_a_crash_loop_is_one_trouble_whose_length_ignores_a_clock_that_is_set(pl
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_check_that_keeps_failing_pushes_out_only_its_own_troubles(play):
     async def story(pool, fleet):
         await pool.add("a", "disk")
@@ -110,7 +111,6 @@ def test_a_check_that_keeps_failing_pushes_out_only_its_own_troubles(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_a_trouble_that_is_open_at_a_restart_goes_on(play, how):
     async def story(pool, fleet):
@@ -144,7 +144,6 @@ def test_a_clock_that_was_set_back_during_a_stop_gives_no_negative_length(play):
     play(story, names="a")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("how", "ending", "output"),
     [
@@ -177,7 +176,6 @@ def test_an_end_without_a_recovery_is_not_called_one(play, how, ending, output):
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_reaped_check_is_told_as_removed_once(play):
     async def story(pool, fleet):
         check = {"CheckID": "orders", "TTL": "10h", "DeregisterCriticalServiceAfter": "1m"}
@@ -198,7 +196,6 @@ def test_a_reaped_check_is_told_as_removed_once(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_job_that_became_overdue_during_a_stop_is_no_check_without_a_result(play):
     async def story(pool, fleet):
         await update(pool, "passing", "backed up", 1)
@@ -215,7 +212,6 @@ def test_a_job_that_became_overdue_during_a_stop_is_no_check_without_a_result(pl
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_copy_of_the_data_directory_has_no_past(play):
     async def story(pool, fleet):
         await outage(pool, "down")
@@ -228,7 +224,6 @@ def test_a_copy_of_the_data_directory_has_no_past(play):
     play(story, names="ab")
 
 
-@pytest.mark.slow
 def test_a_full_disk_only_delays_the_file(play):
     async def story(pool, fleet):
         fleet.disks.full.add("a")
@@ -258,7 +253,6 @@ def test_a_trouble_from_a_release_without_the_file_has_no_start(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_maintenance_that_outlasts_its_hold_is_named_also_after_a_restart(play):
     async def story(pool, fleet):
         await pool.put("a", "maintenance?enable=true&for=1m")

@@ -7,6 +7,8 @@ import pytest
 from agent.monitoring.incidents.missing import CATCH_UP, TOGETHER
 from tests.agent.incidents.fleet import EXPECT_BACK
 
+pytestmark = pytest.mark.slow
+
 TOLD = 45
 """Seconds after a wake by which its messages have come."""
 
@@ -31,7 +33,6 @@ async def sleep_until(at):
     await asyncio.sleep(at - asyncio.get_running_loop().time())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("overslept", "is_read_first"), [(30, False), (30, True), (0.1, False), (-0.1, False)]
 )
@@ -58,7 +59,6 @@ def test_a_member_that_was_back_in_time_is_not_missing(play, overslept, is_read_
     play(story)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keeps_stalling", [False, True])
 def test_a_member_that_stays_away_is_reported_soon_after_the_wake(play, keeps_stalling):
     async def story(pool, fleet):
@@ -82,7 +82,6 @@ def test_a_member_that_stays_away_is_reported_soon_after_the_wake(play, keeps_st
     play(story, names="ab")
 
 
-@pytest.mark.slow
 def test_an_earlier_pause_does_not_delay_the_report(play):
     async def story(pool, fleet):
         report_at = await stop_a(fleet, "b")

@@ -10,6 +10,8 @@ from agent.monitoring.incidents.entry import Entry
 from agent.monitoring.incidents.incident import Kind
 from tests.support.invented import invented
 
+pytestmark = pytest.mark.slow
+
 
 async def restart_in_history(pool, query=""):
     entries = (await pool.get("c", f"history{query}"))["Entries"]

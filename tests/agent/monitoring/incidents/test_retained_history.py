@@ -20,6 +20,8 @@ from tests.agent.http.api.test_last_runs import step
 from tests.support.agents import eventually, running
 from tests.support.firing import fire
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_800_000_000.0
 SAMPLE = ROOT / "tests/data/retained-history-1"
 
@@ -62,7 +64,6 @@ async def test_a_quick_rollback_is_listed_between_two_rollouts(capsys):
     assert 'deploy "v2" (-where=dc=dc1)\n' in out
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(("retention", "first"), [(3600, b"secret-1"), (0, None)])
 async def test_the_events_of_another_agent_outlast_a_restart(tmp_path, retention, first):

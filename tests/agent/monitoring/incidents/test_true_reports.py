@@ -13,6 +13,8 @@ from agent.decode import Body
 from agent.model.definitions import check_definition
 from tests.agent.monitoring.incidents.checked_pool import DELAY, TOLD
 
+pytestmark = pytest.mark.slow
+
 TARGET = "10.9.9.9:80"
 HOUR = 3600
 
@@ -43,7 +45,6 @@ def runs(fleet):
     return fleet.monitor("a").agent.local.stats()["runs"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("cause", ["restart", "one good answer"])
 def test_a_check_that_fails_below_its_threshold_has_not_recovered(play, cause):
     check = {
@@ -74,7 +75,6 @@ def test_a_check_that_fails_below_its_threshold_has_not_recovered(play, cause):
     play(story, names="ab")
 
 
-@pytest.mark.slow
 def test_failures_below_the_threshold_pause_a_recovery_and_are_no_critical_time(play):
     check = {"Name": "api", "TCP": TARGET, "Interval": "5s", "FailuresBeforeCritical": 20}
 
@@ -94,7 +94,6 @@ def test_failures_below_the_threshold_pause_a_recovery_and_are_no_critical_time(
     play(story, names="ab")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ttl", "expires_before_stop", "is_reported"),
     [(HOUR + 1, False, True), (HOUR, False, False), (301, True, True), (300, True, False)],
@@ -122,7 +121,6 @@ def test_a_job_stays_overdue_across_restarts(play, ttl, expires_before_stop, is_
     play(story, names="a")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("new_ttl", "told"), [("25h", ["open a"]), ("200h", [])])
 def test_an_overdue_job_keeps_consuls_status_and_is_judged_by_its_present_ttl(play, new_ttl, told):
     async def story(pool, fleet):
@@ -143,7 +141,6 @@ def service_with(**check):
     return {"Name": "orders", "Check": {"DeregisterCriticalServiceAfter": "1m", **check}}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("phase", [0, 10, 20])  # of the scans, which are 30 s apart
 def test_a_reaped_service_is_reported_and_then_closed(play, phase):
     async def story(pool, fleet):
@@ -180,7 +177,6 @@ def test_a_service_that_is_reaped_within_the_delay_gets_a_warning_and_no_message
     assert "id=orders deregister_critical_service_after=1m0s report_checks=2m0s" in warning
 
 
-@pytest.mark.slow
 def test_a_daily_check_runs_early_with_a_backoff_until_it_has_passed(play):
     async def story(pool, fleet):
         fleet.broken[TARGET] = "expired"
@@ -198,7 +194,6 @@ def test_a_daily_check_runs_early_with_a_backoff_until_it_has_passed(play):
     play(story, names="a")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("delay", "status"), [(0, "critical"), (DELAY, "passing")])
 def test_no_early_run_without_the_setting_or_for_a_check_that_starts_well(play, delay, status):
     async def story(pool, fleet):
@@ -212,7 +207,6 @@ def test_no_early_run_without_the_setting_or_for_a_check_that_starts_well(play, 
     play(story, names="a")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "thresholds", [{}, {"FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}]
 )
@@ -237,7 +231,6 @@ def test_early_runs_change_no_status_and_leave_the_regular_run_in_place(play, th
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_one_failed_early_run_does_not_last_for_a_delay_of_a_minute(play):
     async def story(pool, fleet):
         fleet.own_settings["a"]["report_checks"] = 60
@@ -252,7 +245,6 @@ def test_one_failed_early_run_does_not_last_for_a_delay_of_a_minute(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("ttl", "delay"), [("26h", DELAY), ("301s", 0)])
 def test_no_expiry_is_shown_after_the_ttl_was_raised_or_without_the_setting(play, ttl, delay):
     async def story(pool, fleet):
@@ -269,7 +261,6 @@ def test_no_expiry_is_shown_after_the_ttl_was_raised_or_without_the_setting(play
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_reload_that_turns_the_setting_on_runs_a_check_without_a_result(play):
     async def story(pool, fleet):
         fleet.own_settings["a"]["report_checks"] = 0
@@ -284,7 +275,6 @@ def test_a_reload_that_turns_the_setting_on_runs_a_check_without_a_result(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_explain_counts_failed_runs_that_are_too_few_for_a_result(play):
     async def story(pool, fleet):
         fleet.broken[TARGET] = "expired"
@@ -300,7 +290,6 @@ def test_explain_counts_failed_runs_that_are_too_few_for_a_result(play):
     play(story, names="a")
 
 
-@pytest.mark.slow
 def test_a_start_without_the_setting_removes_what_was_reported(play):
     async def story(pool, fleet):
         await pool.fail("a")

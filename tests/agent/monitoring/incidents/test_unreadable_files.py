@@ -5,6 +5,8 @@ import logging
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 REPAIR = "let this user read it, and restart"
 
 

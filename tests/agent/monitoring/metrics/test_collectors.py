@@ -43,7 +43,6 @@ async def test_telegraf(leader):
     assert "ServiceTags" in checks[0]
 
 
-@pytest.mark.slow
 async def test_netdata(leader):
     own, _, health, _ = await ask(
         leader, "agent/self agent/checks operator/autopilot/health coordinate/nodes"
@@ -61,7 +60,6 @@ async def test_netdata(leader):
         assert f"# TYPE {name} gauge\n{name} 1\n" in text
 
 
-@pytest.mark.slow
 async def test_datadog(leader):
     await ask(
         leader,
@@ -99,7 +97,6 @@ async def test_zabbix(one):
     assert 0 < text["process_open_fds"] < text["process_max_fds"]
 
 
-@pytest.mark.slow
 async def test_prometheus(leader):
     await ask(leader, "agent/self catalog/services?stale health/service/consul?stale&wait=120000ms")
     text, by_accept = await leader.get(TEXT), await leader.get(JSON, Accept="text/plain")
@@ -118,7 +115,6 @@ async def test_consul_exporter(leader):
     assert [member["Status"] for member in lan + wan] == [1, 1]
 
 
-@pytest.mark.slow
 async def test_a_failed_server_resets_only_its_own_stable_since_and_lowers_the_gauge():
     async def stable_since():
         return [one["StableSince"] for one in (await leader.get(HEALTH)).json["Servers"]]

@@ -21,6 +21,8 @@ from tests.support.metrics import ALERTS, DASHBOARD, JSON, ODD_NAMES, hear_of, s
 from tests.support.pages import page
 from tests.support.tls import Certificates
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def intervals_end_by_hand(monkeypatch):
@@ -40,7 +42,6 @@ async def reaches(agent, series):
     return await scrape(agent)
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failure_moves_series_that_existed_from_the_start():
     async with running(pool=HASTY) as one:
@@ -71,7 +72,6 @@ def by_accuser(served, name):
     return {match[1]: value for match, value in matches if match and value}
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_accusations_of_a_member_that_keeps_crashing_are_not_false():
     async with running() as one:
@@ -89,7 +89,6 @@ async def test_accusations_of_a_member_that_keeps_crashing_are_not_false():
     assert served['gossip_false_accusations{pool="lan",accuser=""}'] == 0
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_deaf_member_is_named_despite_loss_until_its_accusations_are_old(monkeypatch):
     async def blamed():
@@ -129,7 +128,6 @@ async def test_an_event_log_that_is_left_alone_is_failing_until_a_restart(tmp_pa
         assert (await scrape(one))["gossip_event_log_failing"] == 0
 
 
-@pytest.mark.slow
 async def test_json_has_the_last_interval_and_text_has_totals_over_both_pools(leader):
     lan, wan = (pool.cluster.node.membership.meter for pool in (leader.agent.lan, leader.agent.wan))
     lan.observe("probe", 1.0)

@@ -115,6 +115,7 @@ async def outcome(store, write):
         return type(error), str(error)
 
 
+@pytest.mark.search(seed=[1, 4])
 @pytest.mark.any_seed
 @pytest.mark.parametrize(("seed", "together"), [(1, 1), (2, 1), (3, 4), (4, 20)])
 async def test_both_engines_agree_after_every_write(etcd, a, b, seed, together):

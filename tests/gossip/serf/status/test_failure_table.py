@@ -10,6 +10,8 @@ from gossip.serf.status.failure_table import Entry, FailureTable, Version
 from gossip.serf.tags import encode_own_tags
 from gossip.swim.members import NodeInfo
 
+pytestmark = pytest.mark.slow
+
 JOB = {"logger": "logback"}
 PROMISE = {"gback": "600.ab12"}
 HOLD = {"ghold": "7140.1766173624"}
@@ -75,7 +77,6 @@ def test_jobs_push_out_a_plain_leave_but_no_announced_absence(tags):
     assert len(member.table) == ENDS + 1
 
 
-@pytest.mark.slow
 def test_a_week_of_jobs_pushes_out_none_of_the_absences_that_fill_a_table():
     member = Member()
     names = {f"web-{number}" for number in range(failure_table.MAX_ENDS)}
@@ -194,7 +195,6 @@ def random_news(dice, ltime):
 
 @pytest.mark.any_seed
 @pytest.mark.usefixtures("small")
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 def test_the_digest_covers_only_the_recent_ends(seed):
     dice, table, model = random.Random(seed), FailureTable(), PlainTable()
@@ -210,7 +210,6 @@ def test_the_digest_covers_only_the_recent_ends(seed):
 
 @pytest.mark.any_seed
 @pytest.mark.usefixtures("small")
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(50))
 def test_a_pool_agrees_on_a_digest_after_missed_late_and_expired_news(seed):
     dice = random.Random(seed)

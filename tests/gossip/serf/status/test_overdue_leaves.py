@@ -11,6 +11,8 @@ from simulations.world.network import SlowLink
 from simulations.world.world import World
 from tests.support.rigs import NodeRig
 
+pytestmark = pytest.mark.slow
+
 ALIVE, LEAVING, LEFT = MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.LEFT
 NO_PROBES = {"probe_interval": 3600.0, "push_pull_interval": 0.0}
 
@@ -36,7 +38,6 @@ def miss_force_leave(world, observer, member):
     assert observer.statuses()[member.name] is LEAVING
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("prune", [False, True])
 def test_no_force_leave_is_undone_after_37_of_40_have_lost_power(prune):
     world, hosts = pool(40)

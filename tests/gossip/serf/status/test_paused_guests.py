@@ -6,7 +6,8 @@ from gossip.events import MemberStatus
 from simulations.world.disk import Disk
 from simulations.world.world import World
 
-pytestmark = pytest.mark.sampled
+pytestmark = pytest.mark.slow
+
 
 ALIVE, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEFT, MemberStatus.FAILED
 SEEDS = range(1, 7)

@@ -102,7 +102,6 @@ def test_deadline_is_reached_at_the_predicted_driver_time(wait: float) -> None:
     assert late == 0.0
 
 
-@pytest.mark.slow
 @given(st.floats(0, 1e7), st.lists(st.tuples(st.floats(0, 100), st.floats(0, 100)), min_size=1))
 def test_waking_when_a_deadline_is_due_always_reaches_it(
     start: float, steps: list[tuple[float, float]]

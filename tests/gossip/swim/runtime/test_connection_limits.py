@@ -131,7 +131,6 @@ STEPS = st.lists(
 )
 
 
-@pytest.mark.slow
 @given(steps=STEPS, total=st.integers(1, 12), per_address=st.integers(0, 5))
 def test_every_bound_holds_whatever_happens(
     steps: list[tuple[str, int, str, bool, float]], total: int, per_address: int

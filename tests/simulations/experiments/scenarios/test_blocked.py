@@ -2,11 +2,15 @@
 
 from typing import Any
 
+import pytest
+
 from gossip.events import UserEvent
 from simulations.experiments.scenarios.support.blocked import BlockedWorld
 from simulations.world.chains import NOTHING
 from simulations.world.world import MAX_BACKLOG
 from tests.support import internals
+
+pytestmark = pytest.mark.slow
 
 
 def pool(size: int = 6, **options: Any) -> BlockedWorld:

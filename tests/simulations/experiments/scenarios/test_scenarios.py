@@ -39,6 +39,8 @@ from simulations.reports.scenario import (
 from simulations.reports.units import number
 from simulations.world.world import NotReachedError
 
+pytestmark = pytest.mark.slow
+
 PNG = b"\x89PNG\r\n\x1a\n"
 LINES = Lines(
     "times", "Times", "members", "time, s",
@@ -88,7 +90,6 @@ def part_of(scenario: Scenario) -> Part:
 # Every scenario
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_of_the_smallest_size_meets_its_goals(name: str) -> None:
     scenario = SCENARIOS[name]
@@ -120,7 +121,6 @@ def test_every_file_of_an_experiment_is_listed() -> None:
     assert files == set(SCENARIOS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["rolling", "detection"])
 def test_a_seed_gives_the_same_numbers_again(name) -> None:
     scenario = SCENARIOS[name]
@@ -135,7 +135,6 @@ def test_a_seed_gives_the_same_numbers_again(name) -> None:
 # Running
 
 
-@pytest.mark.slow
 def test_parallel_and_serial_runs_agree() -> None:
     def measured(jobs: int) -> list[tuple[int, int, float]]:
         return sorted(
@@ -214,7 +213,6 @@ def test_a_column_of_times_has_one_unit_that_fits_all_of_it() -> None:
     )
 
 
-@pytest.mark.slow
 def test_a_report_says_nothing_about_components_that_it_did_not_run() -> None:
     part = part_of(SCENARIOS["lifeguard"])  # which runs two of them at its smallest
 
@@ -229,7 +227,6 @@ def test_a_report_says_nothing_about_components_that_it_did_not_run() -> None:
 # Plots
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plot", [LINES, DOTS, LANES], ids=["lines", "dots", "lanes"])
 def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     path = tmp_path / "plot.png"
@@ -241,7 +238,6 @@ def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     assert len(data) > 5000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "plot",
     [
@@ -276,7 +272,6 @@ def test_plot_omits_empty_curves_and_marks_single_point_theory() -> None:
     assert axes.get_lines()[1].get_marker() == "_"
 
 
-@pytest.mark.slow
 def test_timeline_labels_plan_steps() -> None:
     for plot in (LANES, replace(LINES, log_x=False, log_y=False, plan=LANES.plan)):
         strip, axes = plots.figure_of(plot).axes
@@ -288,7 +283,6 @@ def test_timeline_labels_plan_steps() -> None:
         assert 2 in spans, "the pause lasts"
 
 
-@pytest.mark.slow
 def test_close_steps_share_a_count_label() -> None:
     often = [Timed(at, at, "fire", "node-000") for at in (1.0, 1.1, 1.2)]
 
@@ -334,7 +328,6 @@ def labels(plot: Lines) -> list[str]:
     ]
 
 
-@pytest.mark.slow
 def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> None:
     few = [Curve("a", [(1, 30.0), (2, 230.0)])]
     counts = [Curve("a", [(1, 0.0), (2, 18.0)])]
@@ -343,7 +336,6 @@ def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> Non
     assert all("." not in label for label in labels(replace(LINES, curves=counts, log_y=False)))
 
 
-@pytest.mark.slow
 def test_plots_leave_no_figures_behind(tmp_path: Path) -> None:
     from matplotlib.figure import Figure  # noqa: PLC0415 - every worker would wait for it
 
@@ -361,7 +353,6 @@ def test_plots_leave_no_figures_behind(tmp_path: Path) -> None:
 # The command
 
 
-@pytest.mark.slow
 def test_the_command_writes_a_report_with_plots(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -379,7 +370,6 @@ def test_the_command_writes_a_report_with_plots(
     assert len(list(tmp_path.glob("*.png"))) == 3
 
 
-@pytest.mark.slow
 def test_a_missed_goal_ends_with_status_1(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -424,7 +414,6 @@ def test_a_folder_that_cannot_be_made_is_an_error_before_anything_runs(
     assert "no report can be written to" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_without_matplotlib_the_report_has_no_plots(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -448,7 +437,6 @@ def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> No
     assert [scenario["name"] for scenario in listed] == list(SCENARIOS)
 
 
-@pytest.mark.slow
 def test_goals_and_rows_cover_only_cases_that_ran(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -11,6 +11,8 @@ from simulations.selftest.consistency.history import Round
 from simulations.selftest.consistency.locks import Acquisition, lock_problems
 from simulations.selftest.consistency.register import Operation, is_linearizable
 
+pytestmark = pytest.mark.slow
+
 
 def explains(order):
     value = ""
@@ -41,7 +43,6 @@ def random_history(rng):
         yield Operation(kind, start, start + rng.randrange(5), outcome, value, rng.choice(values))
 
 
-@pytest.mark.slow
 def test_the_search_agrees_with_trying_every_order():
     rng, verdicts = random.Random(1), Counter()
     for _ in range(10_000):

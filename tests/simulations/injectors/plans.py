@@ -138,7 +138,7 @@ def on_processes(cases, phase, folder, *, namespaces=True):
         command = [*without_namespaces(), *command, "--own-sockets"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, timeout=240, check=False)
     assert done.returncode == 0, done.stderr.decode()
-    zero, reports, problems = json.loads(done.stdout)
+    zero, reports, ticks, problems = json.loads(done.stdout)
     assert not problems
 
     def reached(at):
@@ -147,19 +147,22 @@ def on_processes(cases, phase, folder, *, namespaces=True):
     for run in runs.values():
         lag = 0  # a fault that begins late also ends late
         for number, (due, _, end) in enumerate(run.times):
-            lag = max(lag, reached(due) - due)
+            # A second's tick comes after all its faults, which can take long on a busy machine.
+            lag = max(lag, ticks[2 * due] - due)
             run.times[number] = (zero + due, zero + reached(due + lag + MARGIN), zero + end)
     return {name: (run, read_logs(folder, run.nodes.values())) for name, run in runs.items()}
 
 
 def _run_until_the_end(plan):
-    """Print the plan's second 0 on the probes' clock, the times of reports, and failed steps."""
-    zeros, reports = [], []
+    """Print the plan's second 0 on the probes' clock, the times of reports and ticks, and failed steps."""
+    zeros, reports, ticks = [], [], []
 
     def note(row):
         if row.at is not None and not (reports and reports[-1] >= plan.seconds):
             zeros.append(time.monotonic() - row.at)
             reports.append(row.at)
+            if row.what == "expect node-000":
+                ticks.append(row.at)
             if row.at >= plan.seconds:  # the pool need not settle
                 os.kill(os.getpid(), signal.SIGTERM)
 
@@ -167,7 +170,7 @@ def _run_until_the_end(plan):
         record = run_processes(plan, note)
     except Interrupted as interrupted:
         record = interrupted.record
-    json.dump([min(zeros), reports, record.problems], sys.stdout)
+    json.dump([min(zeros), reports, ticks, record.problems], sys.stdout)
 
 
 if __name__ == "__main__":

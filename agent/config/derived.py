@@ -134,6 +134,11 @@ class UncheckedConfig(AgentSettings):
         return self.local_dir and self.local_dir / ("owner" if pool == "local" else "owner-wan")
 
     @property
+    def tag_changes_path(self) -> Path | None:
+        """The file that keeps the changes of ``gossip tags``, if they are stored."""
+        return self.local_dir and self.local_dir / "tag-changes"
+
+    @property
     def events_dir(self) -> Path | None:
         """The folder of the event log and its readers' cursors, if they are stored."""
         return None if self.dev or not self.data_dir else Path(self.data_dir) / "events"

@@ -66,7 +66,8 @@ class Files(NamedTuple):
 
     Attributes:
         of_pool: what a copy or a move sets aside, besides the snapshot and the event log.
-        of_handlers: what only a copy sets aside. A moved member must not run an event twice.
+        of_member: what only a copy sets aside. A moved member keeps its tags, and must not run an
+            event twice.
     """
 
     record: Path | None = None
@@ -74,7 +75,7 @@ class Files(NamedTuple):
     event_log: Path | None = None
     keyring: Path | None = None
     of_pool: tuple[Path, ...] = ()
-    of_handlers: tuple[Path, ...] = ()
+    of_member: tuple[Path, ...] = ()
 
 
 class Directory:
@@ -85,6 +86,7 @@ class Directory:
         node_id: see `Owner`.
         datacenter: see `Owner`.
         seeds: the configured seeds. With None, those of the first join count.
+        on_opened: loads what may change the member's first tags, once foreign files are set aside.
         on_claimed: loads `Files.of_pool`, before anything is sent or received.
         has_run_before: `open` has found the record or the event log of an earlier start.
         was_encrypted: the record says that the last start had a key.
@@ -95,6 +97,7 @@ class Directory:
         self.node_id = ""
         self.datacenter = ""
         self.seeds: Sequence[str] | None = None
+        self.on_opened: Callable[[], Awaitable[None]] | None = None
         self.on_claimed: Callable[[], Awaitable[None]] | None = None
         self.has_run_before = False
         self.was_encrypted = False
@@ -200,6 +203,8 @@ class Directory:
         if self._change.is_copied or self._change.move:
             await self._read_old_snapshot(dials=not has_new_seeds(record, start.seeds))
             await self._set_files_aside(record.name)
+        if self.on_opened is not None:
+            await self.on_opened()
         return self._change
 
     async def _read_old_snapshot(self, *, dials: bool) -> None:
@@ -349,7 +354,7 @@ def _rename_foreign(files: Files, change: Change) -> list[Path]:
     """Rename the files of another member or pool, and return their new paths."""
     paths = [files.snapshot, files.event_log, *files.of_pool]
     if change.is_copied:
-        paths += files.of_handlers
+        paths += files.of_member
     if change.replaces_keyring:
         paths.append(files.keyring)  # last, because a clone is recognized by it
     found = [path for path in paths if path and (is_file(path) or is_folder(path))]

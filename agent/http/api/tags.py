@@ -22,8 +22,8 @@ async def change(call: Call) -> Reply:
     """Delete and then set [this agent's tags](agents.md#change-tags).
 
     The body is ``{"Tags": {"app": "web"}, "DeleteTags": ["canary"]}``. The response has the user's
-    ``Tags``, and ``Persistent``: whether ``tags_file`` keeps them. An invalid change is 400, and a
-    file that cannot be written is 500. Neither changes anything.
+    ``Tags``, and ``Persistent``: whether the change is stored for the next start. An invalid change is
+    400, and a ``tags_file`` that cannot be written is 500. Neither changes anything.
     """
     body = Body.parse(await call.read_body(MAX_BODY))
     wanted, deleted = body.mapping("Tags"), body.texts("DeleteTags")
@@ -31,8 +31,8 @@ async def change(call: Call) -> Reply:
     if not wanted and not deleted:
         raise HttpError(400, "Nothing to change: give Tags or DeleteTags")
     try:
-        await call.agent.change_tags(wanted, deleted)
+        is_persistent = await call.agent.change_tags(wanted, deleted)
     except TagError as error:
         raise HttpError(400, str(error)) from None
-    user = call.agent.user_tags
-    return Reply({"Tags": dict(sorted(user.tags.items())), "Persistent": user.path is not None})
+    tags = dict(sorted(call.agent.user_tags.tags.items()))
+    return Reply({"Tags": tags, "Persistent": is_persistent})

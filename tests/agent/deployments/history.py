@@ -50,7 +50,7 @@ class Machine:
 
     Attributes:
         app: the value of its tag ``app``.
-        configured_app: that of its configuration, if a command has changed the tag since its start.
+        configured_app: that of its configuration, if a command has changed the tag.
         check_interval: seconds between two runs of its check.
         born_at: when it got its empty disk.
         stays_off: a calm does not start it.

@@ -191,8 +191,6 @@ class Stage:
         fleet = self.fleet
         if status is Status.UP:
             self.history.change(name, fleet.now, status=status, is_retired=False, stays_off=False)
-            if app := self.history.machines[name].configured_app:  # a restart loses a changed tag
-                self.history.change(name, fleet.now, app=app, configured_app="")
             self.software.note_start(name)
         else:
             self.history.change(name, fleet.now, status=status)

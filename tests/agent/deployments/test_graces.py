@@ -12,7 +12,7 @@ from tests.agent.deployments.mutants import Mutant
 from tests.agent.deployments.people import AwaitCommands, Deploy
 from tests.agent.deployments.situations import GRACE_SITUATIONS, situations_of
 from tests.agent.deployments.story import Story, play
-from tests.agent.deployments.unlisted import Expect, Pause, Wake
+from tests.agent.deployments.unlisted import Expect, Pause, SetTags, Wake
 from tests.support.seeds import SHIFT, shifted
 
 pytestmark = pytest.mark.slow
@@ -99,6 +99,15 @@ def test_a_paused_agent_still_knows_that_a_member_left_before_an_event(further_p
 
     stage = play(Story(steps, apps=apps, checks=checks, seed=20270104054, grace=60))
 
+    assert stage.violations == []
+
+
+def test_a_member_is_deployed_to_by_a_tag_that_was_set_before_its_restart():
+    steps = [SetTags("m1", "api"), Stop("m1"), Calm(), Deploy("v1", to="api"), AwaitCommands()]
+
+    stage = play(Story(steps))
+
+    assert stage.history.machines["m1"].app == "api"
     assert stage.violations == []
 
 

@@ -74,10 +74,14 @@ def _expect(flags: Flags, agent: str) -> str:
 
 @dataclass(frozen=True)
 class SetTags(AtAgent):
-    """``gossip tags`` sets ``app``, and ``role`` if one is given. A restart undoes both."""
+    """``gossip tags`` sets ``app``, and ``role`` if one is given. A restart keeps both."""
 
     app: str
     role: str = ""
+
+    def is_possible(self, stage: Stage) -> bool:
+        """On a full disk, the model cannot know whether the next start has the change."""
+        return super().is_possible(stage) and self.name not in stage.fleet.disks.full
 
     async def take(self, stage: Stage) -> None:
         fleet = stage.fleet

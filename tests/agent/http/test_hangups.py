@@ -172,6 +172,7 @@ WRITES = [
     Write("PUT agent/leave", member, f"{WORD} answers /v1/agent/members", seconds=8),
     Write("PUT agent/reload", changed_file, "a answers /v1/agent/members"),
     Write("PUT agent/tags", tags_file, "a stores tags.json", {"Tags": {"animal": WORD}}),
+    Write("PUT agent/tags?pretty", alone, "a stores tag-changes", {"Tags": {"animal": WORD}}),
     Write("PUT agent/token/agent", alone, "a logs token changed", {"Token": WORD}),
     Write("PUT agent/notify/test", alone, "messages"),
     Write(f"PUT agent/maintenance?enable=true&reason={WORD}", site, "s answers /v1/health"),

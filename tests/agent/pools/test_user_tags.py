@@ -80,7 +80,7 @@ async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
 
         answer = await change(one, "old", "never-there", app="web")
 
-        assert answer.json == {"Tags": {"app": "web", "kept": "2"}, "Persistent": False}
+        assert answer.json == {"Tags": {"app": "web", "kept": "2"}, "Persistent": True}
         await eventually(lambda: two.agent.cluster.member("one").tags == expected)
 
 
@@ -182,7 +182,7 @@ async def test_a_reload_that_brings_tags_ends_the_use_of_the_file(file):
 
         assert (await change(one, b="2")).json == {
             "Tags": {"a": "1", "b": "2"},
-            "Persistent": False,
+            "Persistent": True,
         }
         assert stored(file) == {"app": "web"}
         assert await take_over(one.agent, with_file) == ["tags_file"]
@@ -218,7 +218,7 @@ async def test_a_reload_during_the_write_is_not_undone(file, slow_disk):
         await take_over(one.agent, one.agent.config.replace(tags={"a": "1"}, tags_file=""))
         may_end.set()
 
-        assert (await changing).json == {"Tags": {"a": "1", "app": "web"}, "Persistent": False}
+        assert (await changing).json == {"Tags": {"a": "1", "app": "web"}, "Persistent": True}
 
 
 async def test_on_a_full_disk_the_route_refuses_and_serf_succeeds(file, full_disk, caplog):
@@ -334,6 +334,7 @@ async def test_a_change_keeps_an_edit_that_waits_for_the_next_start(file):
 async def test_an_agent_without_the_rpc_does_not_wait_for_tags_that_were_set_before(tmp_path):
     async with running(data_dir=str(tmp_path)) as one:
         await change(one, app="web")
+        await change(one, "app")
 
     async with running(data_dir=str(tmp_path)) as one:
         await fire_for_web_and_for_all(one)

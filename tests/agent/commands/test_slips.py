@@ -53,7 +53,7 @@ def test_an_unset_credential_swallows_no_flag(unset, following):
 
 
 @pytest.mark.parametrize(
-    ("name", "value"), [("token", "-"), ("token", "-x7Qz"), ("token", "batch"), ("node", "-batch")]
+    ("name", "value"), [("token", "-"), ("token", "-x7Qz"), ("token", "batch"), ("node", "-eu")]
 )
 def test_other_values_may_look_like_flags(name, value):
     assert parse_flags(command_of("event").flags, [f"-{name}", value]).given == [(name, value)]

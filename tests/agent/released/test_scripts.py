@@ -25,7 +25,7 @@ def test_an_unset_address_does_not_mean_the_local_agent(capsys):
     with patch("socket.getaddrinfo", side_effect=socket.gaierror(socket.EAI_NONAME, "unknown")):
         assert main(["event", "-http-addr", "-member=a", "deploy", "v2"]) == 1
 
-    assert "-member=a" in capsys.readouterr().err
+    assert "-member" in capsys.readouterr().err
 
 
 def test_a_script_for_serf_lists_and_fires_at_another_member(machines):

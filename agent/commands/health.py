@@ -5,6 +5,7 @@ lazy from typing import Any
 
 from agent.commands.support.base import Command, CommandError, columns
 from agent.commands.support.client import segment
+from agent.commands.support.empty_values import NotEmpty
 from agent.commands.support.reading import (
     NO_MATCH,
     NODE_FLAGS,
@@ -110,4 +111,13 @@ COMMAND = Command(
         ),
     ),
     run=run,
+    not_empty=(
+        NotEmpty(
+            "filter", "Any instance or check would have matched. For that, leave the flag out"
+        ),
+        NotEmpty(
+            "datacenter",
+            "This agent's datacenter would have answered. For that, leave the flag out",
+        ),
+    ),
 )

@@ -10,7 +10,8 @@ from agent.commands.setup.running import client_for, describe_agent, read_config
 from agent.commands.setup.service import CONFIG_DIR
 from agent.commands.support.base import FORMAT, Command, CommandError, no_args
 from agent.commands.support.client import ApiError
-from agent.flags import Flag, UsageError
+from agent.commands.support.empty_values import NotEmpty
+from agent.flags import Flag
 from gossip.system.paths import may_exist
 from gossip.wire.address import join_host_port
 lazy from agent.commands.support.base import Context
@@ -27,7 +28,7 @@ ALIVE = 1
 def run(context: Context) -> int:
     """Print the invitation."""
     no_args(context)
-    folder = _folder(context)
+    folder = Path(context.flags.values.get("dir", CONFIG_DIR)).absolute()
     config = read_config(folder)
     try:
         client = client_for(config)
@@ -78,13 +79,6 @@ def _is_loopback(host: str) -> bool:
         return ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
-
-
-def _folder(context: Context) -> Path:
-    name = context.flags.values.get("dir", CONFIG_DIR)
-    if not name:  # an unset shell variable must not invite to the machine's own pool
-        raise UsageError(["flag -dir: is empty"])
-    return Path(name).absolute()
 
 
 def _seeds(client: Client, own_name: str, folder: Path) -> list[tuple[str, int]]:
@@ -145,4 +139,10 @@ COMMAND = Command(
         ),
     ),
     run=run,
+    not_empty=(
+        NotEmpty(
+            "dir",
+            f"It could have invited to the wrong pool. For the pool of {CONFIG_DIR}, leave the flag out",
+        ),
+    ),
 )

@@ -1,8 +1,8 @@
 """``gossip kv``: read and write keys, with the flags and output of ``consul kv``.
 
 Unlike Consul, it escapes control characters on a terminal, and has ``-raw`` and
-``-modify-index=0``. It rejects invalid base64, ``-modify-index`` without ``-cas``, and keys with
-``//`` or a ``.`` or ``..`` segment. ``import`` reads UTF-8 or UTF-16.
+``-modify-index=0``. It rejects invalid base64, ``-modify-index`` without ``-cas``, an empty prefix to
+delete, and keys with ``//`` or a ``.`` or ``..`` segment. ``import`` reads UTF-8 or UTF-16.
 """
 
 from contextlib import suppress
@@ -12,6 +12,7 @@ lazy from typing import Any
 from agent.commands.kv_transfer import export_keys, import_keys
 from agent.commands.support.arguments import read_data, read_text, subcommand
 from agent.commands.support.base import Command, CommandError
+from agent.commands.support.empty_values import ARGUMENT, NotEmpty
 from agent.commands.support.kv_client import MAX_UINT64, KvClient, decode_base64, value_of
 from agent.commands.support.reading import DATACENTER_FLAGS, read_query
 from agent.commands.support.requests import heading
@@ -159,7 +160,11 @@ COMMAND = Command(
         Flag("keys", "With get, list the names under the prefix."),
         Flag("separator", "With get -keys, cut names after this text (default /).", value="text"),
         Flag("raw", "With get, add no newline to the value."),
-        Flag("recurse", "With get or delete, all keys under the prefix; without one, every key."),
+        Flag(
+            "recurse",
+            "With get or delete, all keys under the prefix; with / or without a prefix, every key. "
+            "delete refuses an empty prefix.",
+        ),
         Flag("flags", "With put, an unsigned 64-bit number to store with the key.", value="number"),
         Flag("cas", "With put or delete, only if the key still has the -modify-index."),
         Flag(
@@ -178,6 +183,13 @@ COMMAND = Command(
         ("gossip kv delete -recurse app/", "Delete them."),
     ),
     run=run,
+    not_empty=(
+        NotEmpty(
+            ARGUMENT,
+            "It would have deleted every key. To do that, give / as the prefix",
+            when=lambda flags: flags.args[:1] == ["delete"] and flags.on("recurse"),
+        ),
+    ),
     secret_args=True,
     words=tuple(_OWN_FLAGS),
 )

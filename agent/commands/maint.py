@@ -4,6 +4,7 @@ lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
 from agent.commands.support.client import ApiError, segment
+from agent.commands.support.empty_values import NotEmpty, named_agent
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag
 lazy from agent.commands.support.base import Context
@@ -25,8 +26,6 @@ def run(context: Context) -> int:
     if not enable and flags.text("reason"):
         raise CommandError("Reason may only be provided with -enable")
     hold = flags.text("for")
-    if "for" in flags.values and not hold:
-        raise CommandError("-for needs a duration, such as 2h")
     if hold and (service or not enable):
         raise CommandError("-for may only be provided with -enable, and without -service")
     if not enable and not flags.on("disable"):
@@ -140,4 +139,16 @@ COMMAND = Command(
         ("gossip maint", "Show the current maintenance and its reasons."),
     ),
     run=run,
+    not_empty=(
+        NotEmpty(
+            "service",
+            "It would have applied to the whole node. For that, leave the flag out",
+            when=lambda flags: flags.on("enable") or flags.on("disable"),
+        ),
+        NotEmpty(
+            "for",
+            "It would have held back no notification. Give a duration such as 2h, or leave the flag out",
+        ),
+        named_agent("begun maintenance at", when=lambda flags: flags.on("enable")),
+    ),
 )

@@ -5,6 +5,7 @@ lazy from typing import Any
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, printable
 from agent.commands.support.client import ApiError, segment
+from agent.commands.support.empty_values import NotEmpty, named_agent
 from agent.commands.support.reading import host_port, worst_state
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
@@ -214,5 +215,15 @@ COMMAND = Command(
         ("gossip services deregister -id=web", "Remove a service and its checks."),
     ),
     run=run,
+    not_empty=(
+        NotEmpty(
+            "id",
+            "It would have replaced the service whose ID is the -name. To use that ID, leave the flag out",
+            when=lambda flags: flags.args == ["register"],
+        ),
+        named_agent(
+            "deregistered the service at", when=lambda flags: flags.args[:1] == ["deregister"]
+        ),
+    ),
     words=("list", "register", "deregister"),
 )

@@ -14,6 +14,7 @@ from agent.commands.support.arguments import command_line
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.client import ApiError
 from agent.commands.support.descendants import POLL_INTERVAL, end
+from agent.commands.support.empty_values import NotEmpty
 from agent.commands.support.interrupts import Interrupts
 from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_transient
 from agent.commands.support.servers import no_wan_hint
@@ -167,6 +168,17 @@ def _feed(process: subprocess.Popen[bytes], data: bytes) -> None:
             rest = rest[pipe.write(rest) or 0 :]
 
 
+def _handler_filter(name: str, kind: str, result: str, *, instead: str = "") -> NotEmpty:
+    """Refuse an empty filter before a handler, unless the flag `instead` narrows the watch."""
+    return NotEmpty(
+        name,
+        f"The handler would have got {result}. For that, leave the flag out",
+        when=lambda flags: (
+            bool(flags.args) and flags.text("type") == kind and not flags.text(instead)
+        ),
+    )
+
+
 COMMAND = Command(
     "watch",
     "-type=<type> [options] [handler…]",
@@ -218,5 +230,12 @@ COMMAND = Command(
         ("gossip watch -type=nodes", "Show the nodes once."),
     ),
     run=run,
+    not_empty=(
+        _handler_filter("name", "event", "every event"),
+        _handler_filter("tag", "service", "instances with any tag"),
+        _handler_filter("passingonly", "service", "failing instances too"),
+        _handler_filter("service", "checks", "the checks of every service", instead="state"),
+        _handler_filter("state", "checks", "checks in every state", instead="service"),
+    ),
     flags_first=True,
 )

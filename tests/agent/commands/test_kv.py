@@ -33,6 +33,25 @@ def test_put_get_delete(gossip):
     assert gossip("kv", "get", ODD_KEY) == (1, "", f"Error! No key exists at: {ODD_KEY}\n")
 
 
+@pytest.mark.parametrize("prefix", [[], ["/"]])
+def test_only_an_empty_prefix_does_not_delete_every_key(gossip, prefix):
+    assert gossip("kv", "put", "-datacenter=", "-token=", "a", "").code == 0
+
+    assert gossip("kv", "delete", "-recurse", "").code == 1
+    assert gossip("kv", "get", "-recurse", "") == (0, "a:\n", "")
+    assert json.loads(gossip("kv", "export", "").out) == [{"key": "a", "flags": 0, "value": ""}]
+
+    assert gossip("kv", "delete", "-recurse", *prefix).code == 0
+    assert gossip("kv", "get", "-recurse") == (0, "", "")
+
+
+def test_the_api_deletes_every_key_for_an_empty_prefix(gossip, api):
+    gossip("kv", "put", "a", "1")
+
+    assert api.request("DELETE", "/v1/kv/?recurse").json() is True
+    assert gossip("kv", "get", "-recurse") == (0, "", "")
+
+
 @pytest.mark.system
 @pytest.mark.interop
 def test_reads_print_the_same_as_consul(gossip, session):

@@ -18,6 +18,7 @@ __all__ = [
     "NO_HANDLER",
     "OUTCOMES",
     "UNHEALTHY",
+    "VANISHED",
     "DesiredState",
     "ObservedState",
     "Verdict",
@@ -31,6 +32,8 @@ UNHEALTHY = "unhealthy"
 IS_AWAY = "away"
 MISSING = "missing"
 
+VANISHED = "was removed while the handler ran, and no service has registered a check since"
+"""Follows the name of a check in a member's problem."""
 OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.DOWN}
 """The states that say what became of an event."""
 _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}

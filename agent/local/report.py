@@ -25,7 +25,9 @@ from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 lazy from agent.local.checks import Check, Checks
+lazy from agent.local.removed_checks import Loss
 lazy from agent.local.state import LocalState
+lazy from agent.local.stored_losses import StoredLosses
 lazy from agent.model.entries import CheckEntry
 lazy from gossip.wire.report import Question, Report
 
@@ -37,7 +39,9 @@ LOSS_SHOWN = 3600.0
 """Seconds for which later rollouts warn of a removed check, as when a failed job is repeated."""
 
 
-def add_local_state(local: LocalState, question: Question, report: Report) -> Report:
+def add_local_state(
+    local: LocalState, losses: StoredLosses, question: Question, report: Report
+) -> Report:
     """Return the report with what a rollout needs for ``-service`` and ``-healthy``."""
     services = (service.entry for service in local.services.values())
     checks = [check for check in local.checks if not check.definition.alert_only]
@@ -55,7 +59,7 @@ def add_local_state(local: LocalState, question: Question, report: Report) -> Re
     if question.max_age:
         report = _with_fresh_results(report, question.max_age, checks)
     if question.healthy and report.idle_for:
-        report = _with_losses(report, question, local.checks)
+        report = _with_losses(report, question, local.checks, losses.since_last_run(report))
         if question.confirms_run:
             return _with_first_results(report, question, checks)
         return _with_evidence(report, question, [check for check in checks if check.runner])
@@ -93,31 +97,47 @@ def _with_fresh_results(report: Report, max_age: float, checks: list[Check]) -> 
     return report
 
 
-def _with_losses(report: Report, question: Question, checks: Checks) -> Report:
-    """Add the checks that have disappeared. Only those since the last run began can fail it."""
+def _with_losses(report: Report, question: Question, checks: Checks, losses: list[Loss]) -> Report:
+    """Add the checks that have disappeared. Only the `losses` since the last run began can fail it."""
     if report.last is None:
         return report
-    # The run has only a time of day, and the clock may have been set back since.
-    run_age = max(report.now - report.last.at, report.idle_for or 0.0)
-    losses = checks.losses(run_age)
     failed = [
-        _as_critical(one.entry)._replace(is_removed=True)
+        _removed(one)._replace(failed_extra_runs=not one.was_critical)
         for one in losses
-        if one.is_failure and not _is_of_another_service(one.entry, question)
+        if one.is_failure and _may_be_of(question.service, one)
     ]
+    gone = [one for one in losses if one.went_in_run and _may_be_of(question.service, one)]
+    if question.confirms_run:
+        report = report._replace(lost_service=_lost_service(report, question, gone))
+    elif not (failed or any(one.can_be_lost and one.entry.service_name for one in checks)):
+        # The old version has deregistered, and the new one has not started.
+        failed = [_removed(one)._replace(went_in_run=True) for one in gone if one.check_id]
     if failed:  # as critical checks, they stop a rollout
         critical = (*report.critical, *failed)[:MAX_CRITICAL]
         return report._replace(critical=critical, healthy_for=0.0)
-    losses = losses or checks.losses(LOSS_SHOWN)
-    return report._replace(removed=_named(losses[-1].entry) if losses else None)
+    shown = [one for one in losses or checks.losses(LOSS_SHOWN) if one.check_id]
+    last = CriticalCheck(shown[-1].check_id, shown[-1].service) if shown else None
+    return report._replace(removed=last)
 
 
-def _is_of_another_service(check: CheckEntry, question: Question) -> bool:
-    """Whether the question names a service, and the check belongs to a different one."""
-    if not (question.service and check.service_name):
-        return False
-    service = ServiceEntry(node=check.node, id=check.service_id, service=check.service_name)
-    return not has_service(question.service, "", [service])
+def _lost_service(report: Report, question: Question, gone: list[Loss]) -> str:
+    """Name the service for which the last run was chosen, if it went during that run."""
+    selector = report.last.selector if report.last else None
+    if report.has_service or not (question.service and selector and selector.service):
+        return ""
+    return next((one.service for one in gone if _may_be_of(selector.service, one)), "")
+
+
+def _may_be_of(service_filter: str, loss: Loss) -> bool:
+    """Whether a lost check belongs to the node, or to a service that passes a filter, if there is one."""
+    if not (service_filter and loss.service):
+        return True
+    service = ServiceEntry(node="", id=loss.service_id, service=loss.service)
+    return has_service(service_filter, "", [service])
+
+
+def _removed(loss: Loss) -> CriticalCheck:
+    return CriticalCheck(loss.check_id, loss.service, is_removed=True)
 
 
 def _with_first_results(report: Report, question: Question, checks: list[Check]) -> Report:

@@ -144,6 +144,10 @@ class Reports:
             question = from_data(Question, json.loads(query.payload[:MAX_QUESTION]))
         except ValueError, RecursionError:
             return None
+        return _encode(self.own(question))
+
+    def own(self, question: Question) -> Report:
+        """Return this member's report at once. Call it only after `start`."""
         report = Report(
             now=float(self._machine.wall()),
             healthy_for=self.uptime,
@@ -154,7 +158,7 @@ class Reports:
         )
         for source in self.sources:
             report = source(question, report)
-        return _encode(report)
+        return report
 
 
 def _encode(record: Question | Report) -> bytes:

@@ -1,0 +1,131 @@
+"""Keeps the lost checks that count against a handler's last run, also across a restart.
+
+`agent.local.removed_checks` knows the removals of this process by their times. This file stores its
+conclusions in ``events/lost-checks``, with the ID of the run that they concern. A stored loss ends
+when its service has a check again, when the node gets a new check in place of one of its own, or
+with the next run of that event name.
+
+There is one exception. A service that went while the handler ran still counts after a further run of
+the same payload. Otherwise a repeated job would find a member without checks, and go on to the next:
+
+    deploy v2     web deregisters, and v2 never registers     lost
+    deploy v2     nothing is left to deregister               still lost
+    deploy v1     with or without a new registration          not lost
+"""
+
+import asyncio
+from typing import NamedTuple
+from zlib import crc32
+lazy from collections.abc import Callable
+lazy from pathlib import Path
+
+from agent.local.removed_checks import MAX_REMOVED, Loss
+from gossip.system.record_file import RecordFile
+from gossip.wire.report import Question
+lazy from agent.local.checks import Checks
+lazy from gossip.wire.report import Report, Run
+
+__all__ = ["StoredLosses"]
+
+
+class _Stored(NamedTuple):
+    """A loss since the `run` of an `event` name. It is stored as JSON, so do not rename a field."""
+
+    event: str
+    run: str
+    version: int
+    loss: Loss
+
+
+class _Record(NamedTuple):
+    """The file's only record: the losses, and the IDs of the node's own checks at that time."""
+
+    losses: tuple[_Stored, ...] = ()
+    node_checks: tuple[str, ...] = ()
+
+
+class StoredLosses:
+    """The losses among an agent's `checks`. `own_report` answers a question about this member."""
+
+    def __init__(
+        self, path: Path | None, checks: Checks, own_report: Callable[[Question], Report]
+    ) -> None:
+        self._checks = checks
+        self._own_report = own_report
+        self._record = _Record()
+        self._file = RecordFile(path, _Record, lambda: [self._record])
+        self._update_due: asyncio.Handle | None = None
+
+    async def open(self) -> None:
+        """Load the losses of the last start."""
+        await self._file.load(self._take)
+
+    def _take(self, record: _Record) -> None:
+        self._record = record
+
+    async def close(self) -> None:
+        """Write what is left. Idempotent."""
+        if self._update_due is not None:
+            self._update_due.cancel()
+            self._update()
+        await self._file.close()
+
+    def since_last_run(self, report: Report) -> list[Loss]:
+        """Return the losses since the last run in this member's report began."""
+        run = report.last
+        if run is None:
+            return []
+        idle_for = report.idle_for or 0.0
+        # The run has only a time of day, and the clock may have been set back since.
+        recent = self._checks.losses(max(report.now - run.at, idle_for), idle_for)
+        stored = [one for one in self._record.losses if one.event == run.name]
+        if not stored:
+            return recent
+        ended = {one.service for one in recent if one.service} | self._with_new_check()
+        known = {one.check_id for one in recent if one.check_id}
+        earlier = []
+        for _, run_id, version, loss in stored:
+            if loss.service in ended or loss.check_id in known:
+                continue
+            if run_id == run.id:
+                earlier.append(loss)
+            elif loss.went_in_run and version == _version_of(run):
+                earlier.append(loss._replace(is_failure=False))
+        return earlier + recent
+
+    def _with_new_check(self) -> set[str]:
+        """Return the services that have a check, and "" if the node has got a new one of its own."""
+        old = set(self._record.node_checks)
+        entries = (check.entry for check in self._checks if check.can_be_lost)
+        return {one.service_name for one in entries if one.service_name or one.check_id not in old}
+
+    def note_change(self) -> None:
+        """Store the losses soon, because a check was added or removed. A burst shares one update."""
+        if self._update_due is None and (self._record.losses or self._checks.has_removed):
+            self._update_due = asyncio.get_running_loop().call_soon(self._update)
+
+    def _update(self) -> None:
+        self._update_due = None
+        recent = self._own_report(Question("", wants_runs=True)).last_runs
+        names = [*(one.event for one in self._record.losses), *(run.name for run in recent)]
+        losses = [one for name in dict.fromkeys(names) for one in self._to_store(name)]
+        entries = (check.entry for check in self._checks if check.can_be_lost)
+        node_checks = [one.check_id for one in entries if not one.service_name]
+        has_node_loss = any(not one.loss.service for one in losses)
+        record = _Record(tuple(losses[-MAX_REMOVED:]), tuple(node_checks if has_node_loss else ()))
+        if record != self._record:
+            self._record = record
+            self._file.rewrite()
+
+    def _to_store(self, name: str) -> list[_Stored]:
+        report = self._own_report(Question(name))
+        run = report.last
+        if run is None:  # the handlers' runs are unknown while the agent starts or stops
+            return [one for one in self._record.losses if one.event == name]
+        losses = (one for one in self.since_last_run(report) if one.is_failure or one.went_in_run)
+        return [_Stored(name, run.id, _version_of(run), loss) for loss in losses]
+
+
+def _version_of(run: Run) -> int:
+    """Return a checksum of a run's payload, which is too short to give the payload away."""
+    return crc32(f"{run.size} {run.payload}".encode()) & 0xFFFF

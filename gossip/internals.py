@@ -234,6 +234,10 @@ class Internals:
         """Whether it left a pool before this start, and has met none since."""
         return self._failures.has_former_pool
 
+    def former_peers(self) -> list[str]:
+        """Return some of the members of that pool. A leave keeps only their names."""
+        return self._failures.former_peers
+
     @property
     def follows_crash(self) -> bool:
         """Whether the previous start left a snapshot, and did not close it."""

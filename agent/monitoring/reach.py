@@ -14,14 +14,15 @@ from agent.monitoring.conclusions import (
     refused_join,
 )
 from agent.monitoring.never_met import recent_callers
-from agent.monitoring.outages import Finding
 from agent.pools.phrases import counted, shorten, some_names
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
+lazy from agent.monitoring.outages import Finding
 lazy from agent.pools.census import Census
 lazy from agent.pools.pool import Pool
+lazy from gossip.swim.evidence import Change
 
-__all__ = ["Reach", "lone_warning", "with_callers", "with_cause"]
+__all__ = ["Reach", "has_lost_all_peers", "lone_warning", "with_callers", "with_cause"]
 
 
 def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
@@ -75,6 +76,11 @@ def lone_warning(pool: Pool, *, may_name: bool) -> str:
     return f"{found.summary} {found.reason} {found.next}".rstrip() if found.reason else ""
 
 
+def has_lost_all_peers(pool: Pool) -> bool:
+    """Whether failures have left this agent `isolated`. It is not if the others have all left."""
+    return Reach(pool, pool.history.census()).has_lost_all_peers
+
+
 class Reach:
     """The reach of this agent at one moment, among the members of a `census`.
 
@@ -114,21 +120,27 @@ class Reach:
         unreachable = self._lost - sum(map(machine_answers, self.failures))
         return (self._is_alone and unreachable > 1) or self._is_on_smaller_side
 
+    @property
+    def has_lost_all_peers(self) -> bool:
+        """Whether this agent is alone, and some of the others have failed or are silent."""
+        return self._is_alone and self._lost > 0
+
     @cached_property
     def _silent(self) -> set[str]:
         """The members that do not answer, but have not been declared failed yet."""
-        cluster = self._pool.cluster
-        relays = self._silent_relays()
-        return {
-            change.member
-            for change in self._census.changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
-            if change.after is State.SUSPECT
-            or cluster.path_to(change.member) is Path.NONE
-            or change.at < relays.get(change.member, change.at)
-        }
+        running = self._census.changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
+        return {change.member for change in running if self._is_silent(change)}
 
+    def _is_silent(self, last: Change) -> bool:
+        return (
+            last.after is State.SUSPECT
+            or self._pool.cluster.path_to(last.member) is Path.NONE
+            or last.at < self._silent_relays.get(last.member, last.at)
+        )
+
+    @cached_property
     def _silent_relays(self) -> dict[str, float]:
-        """Return the relays that sent no nack in their last probe, with the time.
+        """The relays that sent no nack in their last probe, with the time.
 
         An agent that is cut off probes slowly, and would take minutes to try every member itself.
         """
@@ -161,11 +173,21 @@ class Reach:
             if not failed and self._are_others_away:
                 return False
             return not (len(failed) == 1 and machine_answers(failed[0]))
+        counts = self._census.counts
+        if counts[State.FAILED] + counts[State.SUSPECT] < 2 or self._has_answering_peer:
+            return False  # the usual case, in which a read must not walk the whole pool
         doubted = self._census.changes_to(State.FAILED, State.SUSPECT)
         if sum(not (one.is_old_failure or machine_answers(one)) for one in doubted) < 2:
             return False
         hides_none = len(self._census.last) == len(self._pool.history.census().last)
         return hides_none and self._here == [self._own]
+
+    @property
+    def _has_answering_peer(self) -> bool:
+        return any(
+            last.after is State.ALIVE and last.member != self._own and not self._is_silent(last)
+            for last in self._census.last.values()
+        )
 
     @property
     def _are_others_away(self) -> bool:

@@ -279,6 +279,17 @@ class Roster:
         suspects = self._not_among_members(self._cluster.internals.unlisted_suspects())
         return list({one.name: one for one in self.awaited() + suspects}.values())
 
+    def remembers_peers(self) -> bool:
+        """For a member that has not joined: whether its disk tells whom an event can select.
+
+        After a plain leave, the disk still has the members that had failed or left, but not those
+        that were alive. A selection among that remainder would omit every running member.
+        """
+        if self.awaited():
+            return True
+        has_all = all(map(self.status_of, self._cluster.internals.former_peers()))
+        return has_all and len(self.members()) > 1
+
     def gives_receipts(self, name: str) -> bool:
         """Whether a listed member, or one of the `suspects`, supports receipts."""
         if self.is_suspect(name):

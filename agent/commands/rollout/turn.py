@@ -36,20 +36,17 @@ class Turn:
     Args:
         options: of the rollout.
         was_absent: it was down, or did not answer, before that.
-        is_earlier: an earlier command sent the event.
 
     Attributes:
         receipt: its state, as in the HTTP API, perhaps with a ``Problem``.
         is_open: the batch waits for it.
-        is_earlier: its state was final before this command, so that a failure is no news.
         awaits_check: it lacks nothing but a check's result from the end of ``-healthy``.
         awaited_ttl: that check's TTL, if it is good and only waits for an update, or 0.
     """
 
-    def __init__(self, options: RolloutOptions, *, was_absent: bool, is_earlier: bool) -> None:
+    def __init__(self, options: RolloutOptions, *, was_absent: bool) -> None:
         self.receipt: dict[str, Any] = {"State": ReceiptState.SILENT}
         self.is_open = True
-        self.is_earlier = is_earlier
         self.awaits_check = False
         self.awaited_ttl = 0.0
         self._desired = DesiredState(
@@ -88,8 +85,6 @@ class Turn:
         self.is_open = not (state in OUTCOMES or state == NO_HANDLER or self.was_dead)
         self.awaits_check = state == UNHEALTHY and observed.healthy_for >= self._desired.healthy
         self.awaited_ttl = observed.awaited_ttl if self.awaits_check else 0.0
-        if self.is_open and state != ReceiptState.SILENT:
-            self.is_earlier = False
 
     def see_again(self, observed: ObservedState, now: float) -> None:
         """Update the state of a member that has passed the gate.
@@ -115,7 +110,6 @@ class Turn:
         self.receipt = self._outcome
         if observed.relapse:
             self.receipt = {"State": UNHEALTHY, "Problem": observed.relapse}
-            self.is_earlier = False
 
     def _with_memory(self, observed: ObservedState, now: float) -> ObservedState:
         """Return `observed`, corrected by what earlier polls of this member have shown.

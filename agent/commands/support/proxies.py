@@ -18,6 +18,7 @@ MAX_TARGET = 200
 _DISPENSABLE = frozenset({
     "request-id", "progress", "relay-factor", "maintenance", "detailed", "stale",
     "index", "wait",  # a blocking query becomes polling
+    "unambiguous",  # it comes only with a selector, which is needed
     "ack",  # the responses still arrive
     "large",  # the agent refuses a payload that needs it
     "local-only",  # `gossip invite` sends it, and a list of keys names their pools

@@ -8,30 +8,40 @@ import asyncio
 import logging
 from collections import Counter
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 lazy from collections.abc import Iterable, Iterator, Sequence
 
 from agent.delivery.answers import NOT_JOINED
+from agent.monitoring.reach import has_lost_all_peers
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
 lazy from agent.agent import Agent
 lazy from gossip.retained.retained_events import RetainedEvents
 lazy from gossip.wire.retained import RetainedEvent
 
-__all__ = ["RetainedState", "doubt_of", "retained_state"]
+__all__ = ["RetainedState", "doubt_of", "retained_state", "warn_if_cut_off"]
 
 log = logging.getLogger(__name__)
 
 NOT_FETCHED = "the agent has yet to fetch the pool's retained events"
+CUT_OFF = (
+    "This agent has lost contact with all other members. If they still run, they lack this change, "
+    "and one of theirs may replace it. Check `gossip events -retained` when the members are back."
+)
 DOUBT_INTERVAL = 0.5
 """Seconds between looks at `Caveats`. Joins, fetches and files change them without a notification."""
 
 
 class Caveats(NamedTuple):
-    """Why a list may be incomplete. `doubt` is from `doubt_of`, and the rest from `RetainedEvents`."""
+    """Why a list may be incomplete.
+
+    `doubt` is from `doubt_of`. An agent that `is_cut_off` has had the pool's events, but may have missed
+    a change since. The other fields are from `RetainedEvents`.
+    """
 
     doubt: str = ""
+    is_cut_off: bool = False
     loss: str = ""
     aside_reason: str = ""
     aside: "Sequence[RetainedEvent]" = ()
@@ -42,6 +52,12 @@ async def doubt_of(agent: Agent, join_wait: float) -> str:
     if not await agent.seeds.joined(join_wait):
         return NOT_JOINED
     return "" if await agent.cluster.internals.retained_events.up_to_date() else NOT_FETCHED
+
+
+def warn_if_cut_off(agent: Agent, fields: dict[str, Any]) -> None:
+    """Add a ``Warning`` to the answer to a change of the retained events, if it may reach nobody."""
+    if has_lost_all_peers(agent.lan):
+        fields["Warning"] = f"{CUT_OFF} {fields.get('Warning', '')}".rstrip()
 
 
 class RetainedState:
@@ -68,10 +84,12 @@ class RetainedState:
         """The number of blocked readers."""
         return len(self._waiters)
 
-    def refresh(self, retained_events: RetainedEvents, doubt: str) -> None:
+    def refresh(self, agent: Agent, doubt: str) -> None:
         """Catch up with the table, and wake the readers whose answer may have changed."""
+        retained_events = agent.cluster.internals.retained_events
         caveats = Caveats(
             doubt,
+            has_lost_all_peers(agent.lan),
             retained_events.loss(),
             retained_events.aside.reason,
             retained_events.aside.events,
@@ -148,7 +166,7 @@ class RetainedState:
         try:
             while True:
                 changed.clear()
-                self.refresh(retained_events, await doubt_of(agent, 0))
+                self.refresh(agent, await doubt_of(agent, 0))
                 with suppress(TimeoutError):
                     async with asyncio.timeout(DOUBT_INTERVAL):
                         await changed.wait()

@@ -111,11 +111,17 @@ _FIRE = (
     ),
     parameter("progress", BOOLEAN, "With `receipts`: send lines of counts, and then the answer."),
     parameter("large", BOOLEAN, "Permit a payload of up to 1 MiB."),
-    parameter("retain", BOOLEAN, "Keep the event for members that come later."),
+    parameter(
+        "retain",
+        BOOLEAN,
+        "Keep the event for members that come later. On by default only for a return to a "
+        "version that was retained earlier.",
+    ),
     parameter(
         "unambiguous",
         BOOLEAN,
-        "Refuse a pattern that is one member's whole value, and a part of another's.",
+        "Refuse a pattern that is one member's whole value, and a part of another's. "
+        "`receipts`, `retain`, `id` and `large` imply this.",
     ),
     parameter("serf", BOOLEAN, "Fire a plain Serf event."),
     parameter(

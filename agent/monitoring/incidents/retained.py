@@ -84,6 +84,13 @@ class RetainedHistory:
         """Return the events from a Unix time on, oldest first."""
         return sorted((one for one in self._events.values() if one.at >= start), key=_time_of)
 
+    def payloads(self, name: str, selector: EventSelector) -> set[bytes]:
+        """Return the known payloads that were retained under a name and selector."""
+        same = (
+            one for one in self._events.values() if one.name == name and one.selector == selector
+        )
+        return {one.payload for one in same if one.payload is not None}
+
     def note(self, events: Iterable[RetainedEvent]) -> None:
         """Add events that the pool retains now. Known ones are not listed twice."""
         now = self._now()

@@ -13,7 +13,7 @@ WELL = ObservedState(MemberStatus.ALIVE, {"State": "handled"}, healthy_for=9999)
 
 def after(*observations):
     """Return a turn that had these observations, 20 s apart."""
-    turn = Turn(OPTIONS, was_absent=False, is_earlier=False)
+    turn = Turn(OPTIONS, was_absent=False)
     for number, observed in enumerate(observations):
         turn.see(observed, 20 * number)
     return turn

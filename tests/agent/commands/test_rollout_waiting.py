@@ -26,7 +26,7 @@ def waits(text):
 def said(*observations):
     """Return the lines, with their times, for a member that is observed once a second."""
     lines = []
-    turn = Turn(RolloutOptions(1, wait=600, healthy=3), was_absent=False, is_earlier=False)
+    turn = Turn(RolloutOptions(1, wait=600, healthy=3), was_absent=False)
     holdups = Holdups(lambda text: lines.append((now, text)))
     for now, observed in enumerate(observations):
         turn.see(observed, now)

@@ -44,7 +44,7 @@ async def test_a_blocked_port_is_named_in_receipts_and_in_a_rollout(
     seen = await step(one, "look", Members=["two"], **await step(one, "start"))
 
     assert (last["State"], last["Right"], last.get("Problem")) == ("silent", False, reason)
-    turn = Turn(RolloutOptions(size=1), was_absent=False, is_earlier=False)
+    turn = Turn(RolloutOptions(size=1), was_absent=False)
     turn.see(ObservedState.of_json(seen["Members"]["two"]), 0)
     assert turn.receipt == {"State": "silent", "Problem": reason}
 

@@ -50,8 +50,10 @@ def stop(*_: object) -> None:
 
 signal.signal(signal.SIGTERM, stop)
 
-# The agent fetches the retained events from the other members, just after its join.
-while not (retained := read("retained"))["Complete"]:
+# The agent fetches the retained events from the other members, just after its join. One that has
+# lost all the others stays incomplete, and the application then starts with the events that it has.
+deadline = time.monotonic() + 60
+while not (retained := read("retained"))["Complete"] and time.monotonic() < deadline:
     time.sleep(0.2)
 for event in retained["Events"]:
     show("retained", event)

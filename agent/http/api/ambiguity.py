@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from agent.delivery.selectors import Selector
+from agent.delivery.selectors import Selector, plain_words
 from agent.delivery.service_words import ambiguous_service_word
 from agent.http.access import may_read
 from agent.http.api.fire_options import selector_of
@@ -31,7 +31,7 @@ async def ambiguous_word(call: Call) -> PartialMatch | None:
     """
     selector = selector_of(call) or Selector(node=call.get("node"))
     service, tag = call.get("service"), call.get("tag")
-    if not (selector.has_plain_words or service):
+    if not (selector.has_plain_words or plain_words(service) or plain_words(tag)):
         return None
     cluster = call.agent.cluster
     roster = await call.agent.lan.roll_call.take()

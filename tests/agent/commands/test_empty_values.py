@@ -74,8 +74,7 @@ FLAGS = {
     "completion fish": {},
     "decode 0b81a55365714e6f0c": outcomes(refused="key key-file", absent="label"),
     "event deploy": outcomes(
-        refused="payload-file where member node service tag datacenter wait batch healthy",
-        absent="name",
+        refused="payload-file where member node service tag datacenter wait batch healthy name",
         passed="id",
     ),
     "event deploy v2": outcomes(absent="name payload-file"),

@@ -397,9 +397,11 @@ async def test_the_printed_command_goes_past_all_dead_members(bare):
         await bare.kill(name)
         await bare.until_failed(name)
     resume = (await bare.roll_out("-retain")).document["Resume"]
-    assert resume == f"gossip event -where=app=w -batch=1 -retain -id={ID} deploy v2"
+    assert (
+        resume == f"gossip event -where=app=w -batch=1 -retain -max-failures=2 -id={ID} deploy v2"
+    )
 
-    status, text, document = await bare.roll_out("-retain")
+    status, text, document = await bare.roll_out("-retain", "-max-failures=2")
     await bare.start("w1")
     await asyncio.sleep(60)
 

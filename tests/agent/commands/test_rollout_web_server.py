@@ -65,7 +65,7 @@ async def until_check_is(pool, name, status):
     [
         ("at-once", 2, "Stopped: 1 unhealthy, 1 not started."),
         ("late", 2, "Incomplete: 1 handled, 1 unhealthy."),
-        ("deregisters", 0, 'Done: 2 handled. Warning: check "service:web" was removed'),
+        ("deregisters", 2, "Stopped: 1 unhealthy, 1 not started."),
     ],
 )
 async def test_a_dead_web_server_shows_in_the_result(pool, version, status, ending):

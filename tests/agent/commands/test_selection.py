@@ -83,7 +83,7 @@ def test_a_plain_word_that_matches_a_part_gets_a_warning(fake, gossip, command, 
 def test_a_word_that_is_a_whole_value_and_a_part_of_another_fires_nothing(fake, gossip, flags):
     fake.members = [member("web-1", env="prod"), member("web-10", env="preprod"), member("db")]
 
-    code, _, err = gossip("event", *flags.split(), "x")
+    code, _, err = gossip("event", *flags.split(), "x", "v1")
 
     assert (code, [one.path for one in fake.requests]) == (1, ["/v1/agent/members"])
     assert err.startswith("Nothing was fired.")

@@ -289,9 +289,11 @@ def test_an_item_of_a_list_is_a_whole_value(machines):
     assert has_run(machines, "v1") == {"web-1", "db"}
 
 
-def test_an_ambiguous_word_can_still_be_read_and_forgotten(alike):
-    alike.put("db", "/v1/event/fire/deploy?retain&member-tag=env=prod", "v1")
-    alike.wait(5)
+def test_a_word_that_has_become_ambiguous_can_still_be_read_and_forgotten(machines):
+    start(machines, "web-1", "latest", env="prod")
+    machines.put("web-1", "/v1/event/fire/deploy?retain&member-tag=env=prod", "v1")
+    start(machines, "web-10", "latest", env="preprod")
+    machines.wait(5)
 
-    assert "also selects" in alike.gossip("db", "receipts -tag=env=prod deploy")
-    alike.gossip("db", "event -forget -tag=env=prod deploy")
+    assert "also selects" in machines.gossip("web-1", "receipts -tag=env=prod deploy")
+    machines.gossip("web-1", "event -forget -tag=env=prod deploy")

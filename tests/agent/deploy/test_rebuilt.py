@@ -131,7 +131,7 @@ def test_a_machine_whose_last_run_lacks_the_payload_stays_missed(site, payloads,
     for payload in payloads:
         site.repeat(payload)
 
-    output = site.roll_out(flags, status=2)
+    output = site.roll_out(f"{flags} -max-failures=1", status=2)
 
     assert "Incomplete: 2 handled, 1 missed." in output
     assert site.ran["web-2"] == payloads
@@ -143,7 +143,7 @@ def test_an_older_retained_event_with_the_payload_does_not_count(site):
     site.fail_and_rebuild()
     site.machines.until(lambda: site.ran["web-2"])
 
-    assert "Incomplete: 2 handled, 1 missed." in site.roll_out(status=2)
+    assert "Incomplete: 2 handled, 1 missed." in site.roll_out("-max-failures=1", status=2)
 
 
 def test_a_repeat_that_fails_is_no_success(site):
@@ -152,7 +152,7 @@ def test_a_repeat_that_fails_is_no_success(site):
     site.failing.add("web-2")
     site.repeat(status=2)
 
-    assert "Incomplete: 2 handled, 1 failed." in site.roll_out(status=2)
+    assert "Incomplete: 2 handled, 1 failed." in site.roll_out("-max-failures=1", status=2)
 
 
 @pytest.mark.parametrize(("failing", "status"), [([], 0), (["web-2"], 2)], ids=["good", "bad"])

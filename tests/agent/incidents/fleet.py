@@ -24,6 +24,7 @@ from simulations.virtual_agent import VirtualAgent, simulated_system
 from simulations.world.disk import EPOCH
 from tests.agent.incidents.disks import Disks
 from tests.agent.incidents.record import Message, Status
+lazy from agent.forward.messages import Answer
 lazy from agent.monitoring.incidents.incident import Incident
 lazy from agent.monitoring.monitor import Monitor
 lazy from simulations.virtual import VirtualLoop, VirtualMachine
@@ -208,6 +209,10 @@ class Fleet:
         answer = response.result()
         return answer.status, answer.body
 
+    async def answer(self, name: str, method: str, target: str) -> Answer:
+        """Return the whole response of a running agent, with its headers."""
+        return await self._on(name, self._running[name].request(method, target, b""))
+
     async def _terminate(self, process: VirtualAgent) -> None:
         """Do what SIGTERM does before the agent closes."""
         await process.promise_return()
@@ -233,11 +238,11 @@ class Fleet:
             "server": name == plan.server,
             "bootstrap": name == plan.server,
             "report_checks": plan.report_delay,
+            "expect_back": EXPECT_BACK if plan.expects_back else 0.0,
             "retry_join": tuple(self._ips[one] for one in plan.names),
         }
         return AgentConfig(
             data_dir=str(self.disks.folder(name)),
-            expect_back=EXPECT_BACK if plan.expects_back else 0.0,
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
             **(defaults | self.settings | self.own_settings[name]),
         )

@@ -170,6 +170,7 @@ def deploying() -> str:
     text = page("guide/deploy").replace("-healthy=30s", "-healthy=100ms")
     good, confirm, bad, look, back, at_once, repair, canary, retained, forget = blocks("sh", text)
     failure = "web-2 failed, exit 3: migration failed.*Stopped: 1 handled, 1 failed, 1 not started"
+    retry = "$(sed -n 's/^To run the failed handlers again: //p' stopped)"
     return "".join(
         [
             expect("(?s)Retained: new machines.*Done: 3 handled", good),
@@ -182,6 +183,8 @@ def deploying() -> str:
             f"! {bad.strip()} >stopped 2>&1\ntouch repaired\n",
             expect("1 handled", repair),
             expect("(?s)Retained: new.*Done: 3 handled", "$(sed -n 's/^To resume: //p' stopped)"),
+            f"rm repaired\n! {bad.strip()} >stopped 2>&1\ntouch repaired\n",
+            expect("(?s)retry 1 of 1  web-2 handled.*Retained: new.*Done: 3 handled", retry),
             expect("Done: 1 handled", canary),
             expect('Forgotten: deploy "v3"', forget),
         ]

@@ -48,6 +48,7 @@ def _command_line(command: Command) -> ParsedFlags:
     optional = {
         "-handled": not flags.batch,
         "-retain": flags.retain,
+        "-retry-failed": command.retries_failed,
         f"-batch={flags.batch}": flags.batch,
         f"-healthy={flags.healthy}s": flags.healthy,
         f"-max-failures={flags.max_failures}": flags.max_failures,
@@ -81,9 +82,11 @@ class Commands:
             await asyncio.sleep(5 * LATENCY)
             event.ltime = self.logged_time(event)
 
-    def start(self, event: Deployment, flags: Flags, agent: str) -> asyncio.Task[None]:
-        """Start a command with the ID of a deployment."""
-        command = Command(event, flags, agent, self._fleet.now)
+    def start(
+        self, event: Deployment, flags: Flags, agent: str, **kind: bool
+    ) -> asyncio.Task[None]:
+        """Start a command with the ID of a deployment. `kind` has further fields of `Command`."""
+        command = Command(event, flags, agent, self._fleet.now, **kind)
         self._history.commands.append(command)
         self._tasks.append(asyncio.create_task(self._run(command)))
         return self._tasks[-1]
@@ -126,8 +129,9 @@ class Commands:
         return await self._send(agent, request)
 
     async def _run(self, command: Command) -> None:
+        has_steps = command.flags.batch or command.retries_failed
         try:
-            command.status = await (self._roll_out if command.flags.batch else self._fire)(command)
+            command.status = await (self._roll_out if has_steps else self._fire)(command)
         except (ApiError, CommandError) as error:
             self._note(command, str(error))
             command.status = 1
@@ -163,9 +167,13 @@ class Commands:
             for kind, text in rollout.take_lines():
                 if kind is not LineKind.PROGRESS:
                     self._note(command, text)
-        command.warnings = (rollout.document or {}).get("Warnings", [])
-        if rollout.status == 0 and not command.is_retained:
-            change.is_certain = True  # success is a promise to retain, if that was asked for
+        document = rollout.document or {}
+        command.warnings = document.get("Warnings", [])
+        if advice := re.search(r"-max-failures=(\d+)", document.get("Resume") or ""):
+            command.advised_limit = int(advice[1])
+        is_asked = command.flags.batch and command.deployment.flags.retain
+        if rollout.status == 0 and is_asked and not command.is_retained:
+            change.is_certain = True  # success is a promise to retain
         return rollout.status
 
     async def _take_step(self, command: Command, request: Request, change: Change) -> Any:
@@ -188,9 +196,11 @@ class Commands:
         return answer
 
     def _offer(self, command: Command) -> Change:
-        """Allow the pool to retain a deployment if a person has asked for that, and only then."""
-        change = Change(command.deployment, command.agent)
-        if command.deployment.flags.retain:
+        """Allow the pool to retain a deployment if a person has asked for that, or rolls back."""
+        event = command.deployment
+        change = Change(event, command.agent)
+        event.may_be_retained |= event.flags.retain or self._retention.may_be_rollback(event)
+        if event.may_be_retained:
             self._retention.changes.append(change)
         return change
 

@@ -16,6 +16,7 @@ from tests.agent.deployments import machines, people
 from tests.agent.deployments.crashes import crash_round
 from tests.agent.deployments.graces import GRACES, with_graces
 from tests.agent.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler
+from tests.agent.deployments.sequels import SEQUELS
 from tests.agent.deployments.story import Step, Story
 from tests.agent.deployments.troubles import HEALTHY, TROUBLES, Trouble
 from tests.agent.deployments.versions import BROKEN, LATE, SICK, SUFFIXES
@@ -67,6 +68,8 @@ _RETRY = "retry"
 """A last round, in which new machines get the retries of a command. It too must be wanted."""
 _GRACES = "graces"
 """A ``silence_grace``, and the rounds of `graces` after the seed's first. It too must be wanted."""
+_ADDITIONS = (_CRASH_LOOP, _DAYS, _RETRY, _GRACES, *SEQUELS)
+"""The features that have random streams of their own."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -74,7 +77,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS, _RETRY, _GRACES}
+    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, *_ADDITIONS}
     if is_troubled:
         features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
     if seed % 8 == 4:
@@ -97,6 +100,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         steps += crash_round(Random(f"crashes {seed}"), seed // 4, author.names)
     if _DAYS in features:
         _insert_days(Random(f"days {seed}"), steps)
+    steps += _sequels(seed, wanted, author.names)
     if _RETRY in features:
         steps += _retry_round(Random(f"retry {seed}"), len(author.names))
     return Story(
@@ -110,6 +114,17 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         seed=seed,
         grace=grace,
     )
+
+
+def _sequels(seed: int, wanted: Collection[str], names: list[str]) -> _Steps:
+    """Every fourth seed has two of the `SEQUELS`, in turn, unless graces or particular ones are wanted."""
+    kinds = list(SEQUELS)
+    if seed % 4 == 0 and set(wanted).isdisjoint((_GRACES, *SEQUELS)):
+        wanted = [kinds[(seed // 4 + offset) % len(kinds)] for offset in (0, 2)]
+    for kind in kinds:
+        if kind in wanted:
+            yield machines.Calm()
+            yield from SEQUELS[kind](Random(f"{kind} {seed}"), names)
 
 
 def _insert_days(rng: Random, steps: list[Step]) -> None:
@@ -412,4 +427,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS, _RETRY, _GRACES)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, *_ADDITIONS)

@@ -1,9 +1,10 @@
 """The model of ``gossip receipts -expect``, in a calm fleet. Pure. See `verdict` for doubt."""
 
 from tests.agent.deployments.history import Health
+from tests.agent.deployments.losses import has_died, may_have_died
 from tests.agent.deployments.verdict import is_noticeable, may_be_lost
 from tests.agent.incidents.record import Status
-lazy from tests.agent.deployments.history import History, Machine, Run
+lazy from tests.agent.deployments.history import History, Machine
 
 __all__ = ["Expectation"]
 
@@ -54,17 +55,9 @@ class Expectation:
             return f"has failed at {run.deployment}"
         if run.version != self._version:
             return f"has {run.version}"
-        if self._has_died(run):
+        if has_died(self._history, run, self._since):
             return "lost its check while that was critical"
         return "has a critical check" if self._healths(machine) == [Health.CRITICAL] else ""
-
-    def _has_died(self, run: Run) -> bool:
-        """Whether the check was removed while critical since a run began. A restart forgets it."""
-        name = run.machine.name
-        healths = self._history.healths(name, run.began_at, self._since)
-        states = self._history.during(name, run.began_at, self._now)
-        has_restarted = any(one.status is not Status.UP for one in states)
-        return healths[-2:] == [Health.CRITICAL, Health.REMOVED] and not has_restarted
 
     def _is_in_doubt(self, machine: Machine) -> bool:
         if machine.status is not Status.UP:
@@ -75,6 +68,7 @@ class Expectation:
         if run and may_be_lost(self._history, run):
             return True
         is_clear = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
+        is_clear &= not (run and may_have_died(self._history, run))
         return not self._problem(machine) and (machine.in_maintenance or not is_clear)
 
     def _healths(self, machine: Machine) -> list[Health]:

@@ -11,8 +11,8 @@ from tests.agent.deployments.versions import crashes_after
 from tests.agent.incidents.record import DAY, REAPED_AFTER, Status
 
 __all__ = [
-    "ANCHOR", "EVENT", "NEWS_TIME", "VERDICT_TIME", "Check", "Command", "Deployment", "Flags",
-    "Handler", "Health", "History", "Machine", "Reading", "Run", "Silence",
+    "ANCHOR", "EVENT", "NEWS_TIME", "SAVE_TIME", "VERDICT_TIME", "Check", "Command", "Deployment",
+    "Flags", "Handler", "Health", "History", "Machine", "Reading", "Run", "Silence",
 ]  # fmt: skip
 
 EVENT = "deploy"
@@ -20,6 +20,8 @@ ANCHOR = "m0"
 """It keeps its files and runs in each calm, because events survive only as long as one disk does."""
 NEWS_TIME = 5.0
 """Seconds in which a whole network spreads a join, a leave or a tag."""
+SAVE_TIME = 0.2
+"""Seconds in which a kill may lose what an agent is storing, such as the outcome of a run."""
 VERDICT_TIME = 30.0
 """Seconds in which every agent learns of a death, beyond any ``silence_grace``."""
 
@@ -98,6 +100,7 @@ class Deployment:
         addressed: the members whose events a rollout has asked for.
         is_finished: a rollout has announced its end.
         is_in_doubt: a step got no response, so the last two may say too much.
+        may_be_retained: a person has asked for that, or it may return to a retained version.
     """
 
     id: str
@@ -108,6 +111,7 @@ class Deployment:
     addressed: set[str] = field(default_factory=set)
     is_finished: bool = False
     is_in_doubt: bool = False
+    may_be_retained: bool = False
 
     @property
     def rank(self) -> tuple[int, str]:
@@ -128,6 +132,9 @@ class Command:
     """One ``gossip event``. `status` is None until it exits, and if it was killed.
 
     Attributes:
+        is_unchanged: it repeats the first command, as a CI system does, whatever that has printed.
+        retries_failed: it has ``-retry-failed``.
+        advised_limit: the ``-max-failures`` of the command that it printed for a resume.
         is_retained: its own claim, like the `lines` that it printed and its result's `warnings`.
         sent_at: when it began the turn of each member that had answered.
         finished_at: when it first announced the end of its rollout.
@@ -137,8 +144,11 @@ class Command:
     flags: Flags
     agent: str
     began_at: float
+    is_unchanged: bool = False
+    retries_failed: bool = False
     ended_at: float = inf
     status: int | None = None
+    advised_limit: int = 0
     is_retained: bool = False
     lines: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
@@ -273,6 +283,12 @@ class History:
     def runs_of(self, deployment: Deployment) -> list[Run]:
         """Return the runs of a deployment on all machines."""
         return [run for run in self.runs if run.deployment is deployment]
+
+    def limit_of(self, command: Command) -> int:
+        """Return the ``-max-failures`` in force: the last one that a command of its rollout gave."""
+        commands = self.commands_of(command.deployment)
+        given = (one.flags.max_failures for one in commands if one.began_at <= command.began_at)
+        return next(filter(None, reversed(list(given))), 0)
 
     def commands_of(self, deployment: Deployment) -> list[Command]:
         """Return the command that began a deployment, and those that used its ID again."""

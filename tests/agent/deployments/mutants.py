@@ -111,7 +111,7 @@ MUTANTS = (
     ),
     Mutant(
         "a member without a check causes no warning", "agent.local.report:add_local_state",
-        "any(check.runner for check in checks)", "True", seed=1,
+        "any(check.runner for check in checks)", "True", seed=41,
     ),
     Mutant(
         "a resume drops -retain", f"{_ROLLOUT}.options:resumed",
@@ -128,6 +128,26 @@ MUTANTS = (
     Mutant(
         "a unit check only asks whether it is active", "tests.agent.deployments.units:is_critical",
         " or has_just_crashed", "", seed=2,
+    ),
+    Mutant(
+        "an application that has vanished is healthy", "agent.local.report:_with_losses",
+        "for one in gone if one.check_id]", "for one in ()]", seed=1,
+    ),
+    Mutant(
+        "a restart forgets a lost check", "agent.local.stored_losses:StoredLosses._take",
+        "self._record = record", "pass", seed=12,
+    ),
+    Mutant(
+        "a repeated job goes past its earlier failures", f"{_BATCHES}._await_earlier_turns",
+        "self._judge_earlier(names)", "pass", seed=44,
+    ),
+    Mutant(
+        "a restart forgets the changes of gossip tags", "agent.pools.tag_changes:TagChanges.load",
+        "self._changes[name] = value", "pass", seed=8,
+    ),
+    Mutant(
+        "-retry-failed does not retain", f"{_ROLLOUT}.machine:RolloutMachine._find_failed",
+        "if self._only_retries:", "if True:", seed=44,
     ),
 )  # fmt: skip
 

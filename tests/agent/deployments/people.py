@@ -14,7 +14,7 @@ lazy from tests.agent.deployments.stage import Stage
 
 __all__ = [
     "AwaitCommands", "AwaitRun", "CheckUnits", "Deploy", "Forget", "KillCommands", "Leave",
-    "Maintain", "Resume", "Retag", "Retire", "Retry", "ReuseId", "Rotate", "SetHandler",
+    "Maintain", "Repeat", "Resume", "Retag", "Retire", "Retry", "ReuseId", "Rotate", "SetHandler",
 ]  # fmt: skip
 
 
@@ -68,7 +68,10 @@ class KillCommands(Step):
 
 @dataclass(frozen=True)
 class Resume(Step):
-    """The last unfinished rollout is resumed. If `bare`, with only ``-batch`` and ``-id``."""
+    """The last unfinished rollout is resumed, with the higher ``-max-failures`` that it has printed.
+
+    If `bare`, the command has no other flags but ``-batch`` and ``-id``.
+    """
 
     at: str = ANCHOR
     bare: bool = False
@@ -83,11 +86,49 @@ class Resume(Step):
         flags = rollout.flags
         if self.bare:
             flags = Flags(flags.version, batch=flags.batch)
+        advised = max(one.advised_limit for one in stage.history.commands_of(rollout))
+        if advised > rollout.flags.max_failures:
+            flags = replace(flags, max_failures=advised)
         stage.commands.start(rollout, flags, self.at)
 
 
 def _unfinished(stage: Stage) -> list[Deployment]:
     return [one for one in stage.history.deployments if one.is_unfinished and one.addressed]
+
+
+@dataclass(frozen=True)
+class Repeat(Step):
+    """The last command that began a deployment of `version` is run again, with its ID and flags."""
+
+    version: str
+    at: str = ANCHOR
+    retries_failed: bool = False
+
+    def is_possible(self, stage: Stage) -> bool:
+        is_informed = stage.can_answer(self.at) and not stage.history.is_cut(stage.fleet.now)
+        return is_informed and self._event(stage) is not None
+
+    async def take(self, stage: Stage) -> None:
+        if event := self._event(stage):
+            stage.covered["-retry-failed"] += self.retries_failed
+            stage.commands.start(
+                event, event.flags, self.at, is_unchanged=True, retries_failed=self.retries_failed
+            )
+
+    def _event(self, stage: Stage) -> Deployment | None:
+        """Find the deployment, unless its command still runs, or its ID would rightly fire anew."""
+        history = stage.history
+        for event in reversed(history.deployments):
+            if event.flags.version == self.version:
+                is_known = event.flags.batch or self.retries_failed or _is_recent(stage, event)
+                has_ended = history.commands_of(event)[-1].ended_at <= stage.fleet.now
+                return event if event.ltime and is_known and has_ended else None
+        return None
+
+
+def _is_recent(stage: Stage, event: Deployment) -> bool:
+    """Whether the logs are not yet about to drop an event."""
+    return event.began_at > stage.fleet.now - stage.fleet.settings["event_retention"] + NEWS_TIME
 
 
 @dataclass(frozen=True)
@@ -126,10 +167,9 @@ class Retry(AtAgent):
 
     def _event(self, stage: Stage) -> Deployment | None:
         """Find the event, unless the logs are about to drop it. Its ID then rightly fires anew."""
-        oldest = stage.fleet.now - stage.fleet.settings["event_retention"] + NEWS_TIME
         for event in stage.history.deployments:
             is_wanted = event.flags.version == self.version and event.flags.retain
-            if is_wanted and event.began_at > oldest and stage.commands.logged_time(event):
+            if is_wanted and _is_recent(stage, event) and stage.commands.logged_time(event):
                 return event
         return None
 

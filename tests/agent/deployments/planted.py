@@ -1,15 +1,18 @@
 # ruff: noqa: SLF001 - many of the replaced methods are private
 """A planted bug for each rule about deployments, with a story that shows it."""
 
+from typing import Any
 lazy from collections.abc import Callable
 lazy from contextlib import ExitStack
 
-from agent.commands.rollout import batches, turn
+from agent.commands.rollout import batches, machine, turn
 from agent.commands.rollout.batches import Batches
 from agent.commands.rollout.remote import Remote
 from agent.commands.rollout.turn import Turn
+from agent.delivery.retries import Retries
 from agent.deploy import last_runs
 from agent.deploy.verdict import Verdict, judge
+from agent.monitoring.incidents.retained import RetainedHistory
 from agent.monitoring.notifications.notifier import Notifier
 from gossip.handlers.cursors import UNKNOWN
 from gossip.handlers.event_reader import EventReader
@@ -32,6 +35,8 @@ from tests.agent.deployments.people import (
     CheckUnits,
     Deploy,
     Forget,
+    Repeat,
+    Resume,
     Retag,
     Rotate,
 )
@@ -53,6 +58,15 @@ def _first_unit(self: software.Software, name: str) -> Unit:
     runs = (run for run in self._history.runs if run.machine.name == name and run.has_succeeded)
     now = self._fleet.now
     return next((unit_of(run.version, now - run.ended_at) for run in runs), unit_of("", now))
+
+
+def _with_lax_retries(*arguments: Any) -> Batches:
+    *others, retry_limit = arguments
+    return Batches(*others, None if retry_limit is None else retry_limit + 1)
+
+
+async def _allow(*_: object) -> None:
+    """Refuse nothing."""
 
 
 _RETAIN = Deploy("v1", to="web", retain=True), AwaitCommands(), Wait(6)
@@ -116,6 +130,27 @@ BUGS = (
         replacing(named(software.Software)._unit, _first_unit),
         CheckUnits(), Deploy("v1-crashes", batch=1, healthy=3), AwaitCommands(), Wait(6),
         Deploy("v2", batch=1, healthy=3),
+    ),
+    _bug(
+        "each repeat allows one more failure", "D18",
+        replacing_globals(machine, resumed=lambda _, old, __: old._replace(max_failures=1)),
+        Kill("m1"), Wait(40), Deploy("v1", batch=1), AwaitCommands(), Repeat("v1"), AwaitCommands(),
+    ),
+    _bug(
+        "a handler that fails again does not stop a retry", "D19",
+        replacing_globals(machine, Batches=_with_lax_retries),
+        Deploy("v1-broken", batch=1), AwaitCommands(), Resume(), AwaitCommands(), Wait(6),
+        Repeat("v1-broken", retries_failed=True),
+    ),
+    _bug(
+        "an old ID is confirmed after a newer version", "D20",
+        replacing(named(Retries).check_still_latest, _allow),
+        Deploy("v1"), AwaitCommands(), Deploy("v2"), AwaitCommands(), Repeat("v1"),
+    ),
+    _bug(
+        "a rollback is not retained", "D20",
+        replacing(named(RetainedHistory).payloads, lambda *_: set()),
+        *_RETAIN, Deploy("v2", to="web", retain=True), AwaitCommands(), Deploy("v1", to="web"),
     ),
     _bug(
         "handlers are not told of retained events", "E9",

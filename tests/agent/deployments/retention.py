@@ -41,6 +41,12 @@ class Retention:
         self.retained: list[Deployment] = []
         self.obsolete_at: dict[Deployment, float] = {}
 
+    def may_be_rollback(self, event: Deployment) -> bool:
+        """Whether an event's version and another one may have been retained under its selector."""
+        others = (one.deployment for one in self.changes if one.deployment is not event)
+        versions = {one.flags.version for one in others if one.flags.to == event.flags.to}
+        return event.flags.version in versions and len(versions) > 1
+
     def allow_loss(self, holder: str) -> None:
         """Allow the pool to lack the changes that an agent took since the last calm."""
         for change in self.changes:

@@ -1,12 +1,15 @@
 """Judges a history. Pure. Each violation begins with the number of its rule in tests/RULES.md."""
 
-from itertools import combinations
+from itertools import combinations, pairwise
 from math import inf
 from typing import Any
 lazy from collections.abc import Iterator, Mapping
 
 from tests.agent.deployments.history import NEWS_TIME, Health
+from tests.agent.deployments.losses import may_have_vanished
+from tests.agent.deployments.repeats import judge_repeats, may_run_again
 from tests.agent.deployments.turns import judge_rollout
+from tests.agent.deployments.verdict import may_be_lost
 from tests.agent.deployments.versions import BROKEN, GONE, SICK, crashes_after, suffix_of
 from tests.agent.incidents.record import Status
 lazy from tests.agent.deployments.expected import Expectation
@@ -42,9 +45,10 @@ def judge_calm(history: History, retention: Retention) -> Iterator[str]:
     for run in history.runs:
         yield from _unwanted(history, retention, run)
     for first, second in combinations(history.runs, 2):
-        yield from _out_of_order(first, second)
+        yield from _out_of_order(history, first, second)
     for deployment in history.deployments:
         yield from _misdated(history, deployment)
+        yield from judge_repeats(history, retention, deployment)
         if deployment.flags.batch:
             yield from _spread(history, deployment)
             yield from judge_rollout(
@@ -105,15 +109,16 @@ def _needless_failure(history: History, command: Command) -> Iterator[str]:
     absent = [one for one in selected if one not in running]
     reached = {run.machine.name for run in history.runs_of(event)}
     earlier = [one for one in history.commands_of(event) if one.began_at < command.began_at]
+    must_retain = event.flags.retain and (event.flags.batch or not command.retries_failed)
     if command.status and not absent:
         yield f"D1 the command for {event} exited with {command.status} for no reason"
     elif earlier and any(
         one.since > history.horizon(event.began_at) - history.verdict_time for one in absent
     ):
         return  # the rollout may have lost it
-    elif event.flags.retain and len(absent) <= event.flags.max_failures and not command.is_retained:
+    elif must_retain and len(absent) <= event.flags.max_failures and not command.is_retained:
         yield f"D4 {event} is not retained, although every running member has handled it"
-    elif len(absent) == 1 and any(one.status == 2 for one in earlier):
+    elif len(absent) == 1 and not command.is_unchanged and any(one.status == 2 for one in earlier):
         for name in sorted({one.name for one in running} - reached):
             yield f"D4 the resumed {event} has not gone past {absent[0].name} to {name}"
 
@@ -125,6 +130,8 @@ def _may_fail_gate(history: History, command: Command) -> bool:
     if suffix_of(flags.version) not in {"", GONE}:
         return True
     for run in history.runs_of(command.deployment):
+        if may_have_vanished(history, run):
+            return True
         # A good version cures what the one before it has left, but nothing can cure a removed check.
         start = run.began_at if flags.version.endswith(GONE) else run.ended_at + CURE_TIME
         has_outage = history.outage_ends.get(run.machine.name, 0.0) > run.began_at
@@ -170,20 +177,25 @@ def _meets_pause(history: History, command: Command, start: float) -> bool:
 
 
 def _may_resume(history: History, command: Command) -> bool:
-    """Whether a rollout is still the last deployment, and only retired members have had trouble."""
+    """Whether a rollout is still the last deployment, and only retired members have had trouble.
+
+    ``-retry-failed`` must also mend a failed or interrupted run, and that of a single event too.
+    """
     rollout = command.deployment
     others = (one for one in history.commands if one.deployment is not rollout)
     start = history.horizon(rollout.began_at)
     if any(one.ended_at > start and one.began_at < command.ended_at for one in others):
         return False
-    for name in rollout.addressed:
+    for name in rollout.addressed if rollout.flags.batch else history.states:
         states = history.during(name, start, command.ended_at)
-        runs = (run for run in history.runs_of(rollout) if run.machine.name == name)
+        runs = [run for run in history.runs_of(rollout) if run.machine.name == name]
         is_sound = len(states) == 1 and all(run.has_succeeded for run in runs)
+        if command.retries_failed and runs and not any(may_be_lost(history, run) for run in runs):
+            is_sound = states[-1].status is Status.UP and states[-1].born_at < start
         is_sound &= name not in history.paused(start, command.ended_at)
         if not (is_sound or states[-1].is_retired):
             return False
-    return bool(rollout.flags.batch)
+    return bool(rollout.flags.batch) or command.retries_failed
 
 
 # Runs
@@ -209,14 +221,15 @@ def _unwanted(history: History, retention: Retention, run: Run) -> Iterator[str]
         yield f"E12 {fact}, which was forgotten or replaced"
 
 
-def _out_of_order(first: Run, second: Run) -> Iterator[str]:
+def _out_of_order(history: History, first: Run, second: Run) -> Iterator[str]:
     machine = second.machine
     if (first.machine.name, first.machine.born_at) != (machine.name, machine.born_at):
         return
     rule = "E10" if second.deployment.flags.retain else "D2"
     fact = f"{rule} {machine.name} ran {second.deployment} at {second.began_at:.1f}"
     if first.deployment is second.deployment:
-        yield f"{fact} again"
+        if not may_run_again(history, first, second):
+            yield f"{fact} again"
     elif machine.handler == "latest" and second.deployment.rank < first.deployment.rank:
         yield f"{fact}, after the newer {first.deployment}"
 
@@ -239,8 +252,9 @@ def _spread(history: History, rollout: Deployment) -> Iterator[str]:
     is_bad = flags.version.endswith(SICK) or crashes_after(flags.version) < flags.healthy
     fails_gate = flags.healthy and is_bad and Health.NO_CHECK not in healths
     if flags.version.endswith(BROKEN) or fails_gate:
-        # A resume goes past the failures that an earlier command has shown.
-        batches = 1 + sum(one.status is not None for one in commands[:-1])
+        # Only a command that raises the limit goes past the failures that an earlier one has shown.
+        limits = [history.limit_of(one) for one in commands]
+        batches = 1 + sum(before < after for before, after in pairwise(limits))
         reached = sorted({run.machine.name for run in runs})
         if len(reached) > batches * flags.batch + flags.max_failures:
             yield f"D3 {rollout} has reached {' '.join(reached)}"

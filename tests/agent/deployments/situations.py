@@ -18,11 +18,12 @@ SITUATIONS = (
     "owed, but not run", "Outage", "Leave", "Retire", "-expect must give 0", "-expect must give 2",
     "-node", "check script", "check ttl", "check none", *(f"version{one}" for one in SUFFIXES),
     *(f"version{one}" for one in LOOPS), "crash within the gate", "crash after the gate",
-    "crash loop repaired",
+    "crash loop repaired", "Repeat", "SetTags", "-retry-failed", "repeat that fires nothing",
+    "completed by a retry", "retained rollback",
 )  # fmt: skip
 """What a search should have exercised. The names with a capital are steps."""
 GRACE_SITUATIONS = (
-    "Pause", "SetTags", "role changed", "command at an agent that does not list a paused member",
+    "Pause", "role changed", "command at an agent that does not list a paused member",
     "-expect during a pause", "ReplaceAll",
 )  # fmt: skip
 """The same for ``-with=graces``."""
@@ -38,7 +39,20 @@ def situations_of(stage: Stage) -> Counter[str]:
     covered.update(f"check {one.machine.check}" for one in history.runs)
     covered["-node"] = sum(one.flags.to.startswith("^") for one in history.deployments)
     covered.update(_crash_loops(history))
+    covered.update(_repeats(history))
     return covered
+
+
+def _repeats(history: History) -> Iterator[str]:
+    for command in history.commands:
+        if command.retries_failed:
+            if command.status == 0 and command.sent_at:
+                yield "completed by a retry"
+        elif command.is_unchanged:
+            if command.flags.batch and command.status == 2 and not command.sent_at:
+                yield "repeat that fires nothing"
+        elif command.is_retained and not command.deployment.flags.retain:
+            yield "retained rollback"
 
 
 def _crash_loops(history: History) -> Iterator[str]:

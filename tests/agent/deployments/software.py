@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 from unittest.mock import patch
+from uuid import UUID
 lazy from collections.abc import Coroutine, Iterator, Mapping
 
 from agent.config.blocks import GossipTuning
@@ -29,6 +30,14 @@ HEARTBEAT = 4.0
 TTL = 20
 TICK = 0.25
 """Seconds that a machine's supervisor takes to remove a service, or to stop the machine."""
+ATTEMPT_RANGE = 1 << 56
+"""The ID with which ``-retry-failed`` runs a handler again is at most this much above the first."""
+
+
+def _is_of(deployment_id: str, name: str, ident: str) -> bool:
+    """Whether the ID of an event at a machine is a deployment's, its part's or a later attempt's."""
+    firsts = deployment_id, part_id(deployment_id, name)
+    return any(0 <= UUID(ident).int - UUID(first).int < ATTEMPT_RANGE for first in firsts)
 
 
 class Software:
@@ -116,11 +125,8 @@ class Software:
     async def _handle(self, *_: object, stdin: bytes, env: Mapping[str, str], **__: object) -> int:
         fleet = self._fleet
         name = fleet.loop.here().name
-        deployment = next(
-            one
-            for one in self._history.deployments
-            if env["GOSSIP_EVENT_ID"] in {one.id, part_id(one.id, name)}
-        )
+        ident = env["GOSSIP_EVENT_ID"]
+        deployment = next(one for one in self._history.deployments if _is_of(one.id, name, ident))
         run = Run(self._history.machines[name], deployment, stdin.decode().strip(), fleet.now)
         run.missed = int(env["GOSSIP_EVENTS_MISSED"])
         run.has_date = bool(env["GOSSIP_EVENT_FIRED_AT"])

@@ -111,9 +111,9 @@ def test_a_crash_loop_is_only_added_to_the_end_of_a_story():
 
 
 def test_every_rule_has_a_planted_bug():
-    rules = {f"D{number}" for number in range(1, 6)} | {f"E{number}" for number in range(9, 14)}
+    rules = {f"D{number}" for number in (*range(1, 6), *range(11, 16), *range(18, 21))}
 
-    assert {bug.caught_by for bug in BUGS} == rules | {f"D{number}" for number in range(11, 16)}
+    assert {bug.caught_by for bug in BUGS} == rules | {f"E{number}" for number in range(9, 14)}
 
 
 def test_a_logged_exception_is_a_violation(monkeypatch):

@@ -4,7 +4,7 @@ import pytest
 
 from agent.config.blocks import Ports
 from tests.agent.deployments.machines import FailOnce, Heal, Outage, Partition
-from tests.agent.deployments.people import AwaitCommands, AwaitRun, Deploy, Forget
+from tests.agent.deployments.people import AwaitCommands, AwaitRun, Deploy, Forget, Resume
 from tests.agent.incidents.record import DAY
 from tests.support.long_stories import long_story
 
@@ -210,7 +210,11 @@ def test_a_rollout_is_resumed_after_forty_days(pool):
     assert pool.deploy("v1", batch=1, retain=True) == 2
     pool.days(40)
     pool.restart("m0")
-    pool.resume("m0")
+    assert pool.resume("m0") == 2
+    assert list(map(pool.versions, pool.fleet.running)) == [["v1"], ["v1"], [], []]
+
+    pool.take(Resume())  # as printed, with a higher -max-failures
+    pool.take(AwaitCommands())
 
     assert list(map(pool.versions, pool.fleet.running)) == [["v1"]] * 4
 

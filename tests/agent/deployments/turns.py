@@ -9,6 +9,8 @@ from math import inf
 lazy from collections.abc import Iterator
 
 from tests.agent.deployments.history import NEWS_TIME, Health
+from tests.agent.deployments.losses import has_vanished
+from tests.agent.deployments.verdict import may_be_lost
 from tests.agent.deployments.versions import crashes_after, fails_after
 from tests.agent.incidents.record import Status
 lazy from tests.agent.deployments.history import Command, Deployment, History, Run
@@ -51,16 +53,19 @@ def _reckless_batches(history: History, command: Command) -> Iterator[str]:
     """Yield a D3 violation for each batch that a command began despite too many failed turns.
 
     A turn has failed if `_faults` lists its member when the batch begins, and the limit is
-    ``-max-failures``. Only members to which this command sent the event count, because a resumed
-    rollout may go past the failures of earlier commands.
+    the ``-max-failures`` in force. The turns of earlier commands count too, unless a disk may have
+    lost their outcomes.
     """
     rollout = command.deployment
     for at in sorted(set(command.sent_at.values())):
         earlier = {name for name, sent_at in command.sent_at.items() if sent_at < at}
+        for run in _turns(history, rollout, command.began_at):
+            if not may_be_lost(history, run):
+                earlier.add(run.machine.name)
         faults = [
             text for name, (_, text) in _faults(history, command, at).items() if name in earlier
         ]
-        if len(faults) > rollout.flags.max_failures:
+        if len(faults) > history.limit_of(command):
             yield f"D3 {rollout} began a batch at {at:.1f}, but {' and '.join(faults)}"
 
 
@@ -118,6 +123,8 @@ def _health_problem(history: History, run: Run, at: float) -> str:
         return ""
     if at < run.ended_at + period:
         return f"had run it for less than {period} s"
+    if has_vanished(history, run, at):
+        return "lost its last check while its handler ran"
     healths = history.healths(name, run.began_at, at)
     if Health.NO_CHECK not in healths[-2:]:
         if fails_after(run.version) < period:

@@ -1,6 +1,7 @@
 """The steps of ``-with=graces``: pauses, tags changed by command, and the replacement of a pool.
 
 After a pause or a replacement, some agent knows of a member that it does not list.
+`sequels` changes tags by command too.
 """
 
 import asyncio

@@ -6,14 +6,13 @@ damaged disk has lost. Either answer is allowed then.
 
 lazy from collections.abc import Sequence
 
-from tests.agent.deployments.history import Health
+from tests.agent.deployments.history import SAVE_TIME, Health
+from tests.agent.deployments.losses import has_vanished, may_have_died, may_have_vanished
 from tests.agent.incidents.record import Status
 lazy from tests.agent.deployments.history import Deployment, History, Machine, Run
 
 __all__ = ["Verdict", "is_noticeable", "may_be_lost"]
 
-SAVE_TIME = 0.2
-"""Seconds after a run in which a kill may lose its outcome."""
 OVERDUE_TIME = 15.0
 """Seconds by which agents may differ on when a member is overdue."""
 SETTLE_TIME = 10.0
@@ -148,9 +147,9 @@ class Verdict:
             return f"has failed at {event}"
         if event is newest:
             is_gated = event.is_unfinished and event.flags.healthy
-            return (
-                "is unhealthy" if is_gated and self._healths(machine) == [Health.CRITICAL] else ""
-            )
+            is_ill = self._healths(machine) == [Health.CRITICAL]
+            is_ill |= has_vanished(self._history, run, self._now)
+            return "is unhealthy" if is_gated and is_ill else ""
         if newest is None:
             return ""  # it was retagged, as a spare is, and nothing is meant for it now
         if run.version != newest.flags.version:
@@ -212,6 +211,7 @@ class Verdict:
         is_gated |= any(self._has_missed_gate(run, one) for one in events)
         is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
         is_well &= not machine.in_maintenance
+        is_well &= not (may_have_vanished(self._history, run) or may_have_died(self._history, run))
         return may_be_lost(self._history, run) or (is_gated and not is_well) or self._undoes(run)
 
     def _cannot_be_replaced(self, event: Deployment) -> bool:
@@ -245,7 +245,7 @@ class Verdict:
         first = self._history.states[machine.name][0]
         ended_at = max(one.ended_at for one in self._history.commands_of(event))
         is_earlier = ended_at < self._history.horizon(first.born_at)
-        return bool(event.flags.batch or event.flags.retain) or not is_earlier
+        return bool(event.flags.batch or event.may_be_retained) or not is_earlier
 
     def _healths(self, machine: Machine) -> list[Health]:
         return self._history.healths(machine.name, self._now - SETTLE_TIME)

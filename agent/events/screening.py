@@ -41,7 +41,7 @@ class Screening:
 
     Args:
         node_name: matched against node filters.
-        services: returns the services that are matched against the other filters.
+        services: given an event's name, returns the services that are matched against its filters.
         outcome_of: returns the outcome of the handlers for a logged event.
         sends_stderr: whether receipts may include a failed handler's standard error.
         on_new_leader: called when a server announces that it leads.
@@ -57,7 +57,7 @@ class Screening:
     def __init__(
         self,
         node_name: str,
-        services: Callable[[], Iterable[ServiceEntry]],
+        services: Callable[[str], Iterable[ServiceEntry]],
         *,
         outcome_of: Callable[[UserEvent], Receipt],
         sends_stderr: Callable[[], bool],
@@ -145,4 +145,4 @@ class Screening:
         return False
 
     def _is_for_us(self, event: UserEvent) -> bool:
-        return select_event(event, self._node_name, self._services()) is not None
+        return select_event(event, self._node_name, self._services(event.name)) is not None

@@ -9,7 +9,7 @@ from math import inf
 from typing import NamedTuple
 lazy from collections.abc import Iterable
 
-from agent.model.entries import Status
+from agent.model.entries import ServiceEntry, Status
 lazy from agent.model.entries import CheckEntry
 
 __all__ = ["MAX_REMOVED", "Loss", "RemovedChecks", "Trace"]
@@ -52,6 +52,8 @@ class Loss(NamedTuple):
             clean-up of something that was dead already is no failure, as long as another service passes.
         was_critical: its status was critical. Otherwise a failure is one of its extra runs.
         went_in_run: its service lost it while the handler ran, and has had no check since.
+        is_new: it was also added after that run began.
+        tags: those of its service.
     """
 
     check_id: str
@@ -60,6 +62,12 @@ class Loss(NamedTuple):
     is_failure: bool = False
     was_critical: bool = False
     went_in_run: bool = False
+    is_new: bool = False
+    tags: tuple[str, ...] = ()
+
+    def as_service(self) -> ServiceEntry:
+        """Return its service, as far as an event's filters need it."""
+        return ServiceEntry(node="", id=self.service_id, service=self.service, tags=self.tags)
 
 
 class RemovedChecks:
@@ -98,6 +106,7 @@ class RemovedChecks:
         outlived_run = {one.check.entry.service_name for one in removed if one.at > run_ended_at}
         losses = []
         for check, removed_at, was_reaped, before_at in removed:
+            replaces_older = before_at >= since
             entry = check.entry
             service = entry.service_name
             if service not in replaced:
@@ -108,20 +117,16 @@ class RemovedChecks:
                 was_dead_before = check.failing_since is not None and check.failing_since < since
                 is_clean_up = was_dead_before and not was_reaped and bool(passing - {service})
                 is_failure = was_failing and not (has_good_check or is_unproven or is_clean_up)
-                went_in_run = (
-                    bool(service)
-                    and service not in outlived_run
-                    and (before_at >= since or not is_unproven)
-                )
-                was_critical = entry.status is Status.CRITICAL
                 losses.append(
                     Loss(
                         entry.check_id,
                         entry.service_id,
                         service,
                         is_failure,
-                        was_critical,
-                        went_in_run,
+                        was_critical=entry.status is Status.CRITICAL,
+                        went_in_run=bool(service) and service not in outlived_run,
+                        is_new=check.added_at >= since and not replaces_older,
+                        tags=entry.service_tags,
                     )
                 )
         return losses

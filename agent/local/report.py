@@ -21,7 +21,7 @@ from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
 from agent.local.checks import MAX_HEARTBEAT
 from agent.model.definitions import MAINTENANCE
-from agent.model.entries import ServiceEntry, Status
+from agent.model.entries import Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 lazy from agent.local.checks import Check, Checks
@@ -61,8 +61,12 @@ def add_local_state(
     if question.healthy and report.idle_for:
         report = _with_losses(report, question, local.checks, losses.since_last_run(report))
         if question.confirms_run:
-            return _with_first_results(report, question, checks)
-        return _with_evidence(report, question, [check for check in checks if check.runner])
+            report = _with_first_results(report, question, checks)
+        else:
+            report = _with_evidence(report, question, [check for check in checks if check.runner])
+    vanished = losses.vanished(question.name, report)
+    if vanished and has_service(question.service, question.tag, vanished):
+        return report._replace(has_service=True)
     return report
 
 
@@ -132,8 +136,7 @@ def _may_be_of(service_filter: str, loss: Loss) -> bool:
     """Whether a lost check belongs to the node, or to a service that passes a filter, if there is one."""
     if not (service_filter and loss.service):
         return True
-    service = ServiceEntry(node="", id=loss.service_id, service=loss.service)
-    return has_service(service_filter, "", [service])
+    return has_service(service_filter, "", [loss.as_service()])
 
 
 def _removed(loss: Loss) -> CriticalCheck:

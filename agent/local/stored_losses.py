@@ -5,35 +5,43 @@ conclusions in ``events/lost-checks``, with the ID of the run that they concern.
 when its service has a check again, when the node gets a new check in place of one of its own, or
 with the next run of that event name.
 
-There is one exception. A service that went while the handler ran still counts after a further run of
-the same payload. Otherwise a repeated job would find a member without checks, and go on to the next:
+There is one exception. If a service went during the run of a rollout with ``-healthy``, and that
+rollout has not finished, the application has *vanished*. That lasts through the runs of further such
+rollouts. Otherwise the next version would find a member without checks, and go on to the next one:
 
-    deploy v2     web deregisters, and v2 never registers     lost
-    deploy v2     nothing is left to deregister               still lost
-    deploy v1     with or without a new registration          not lost
+    -healthy deploy v2    web deregisters, and v2 never registers    vanished
+    -healthy deploy v3    nothing is left to deregister              still vanished
+    deploy off            no gate, so the user does not expect web   not lost
+
+For events of that name, ``-service`` still selects the member. Otherwise a rollback would skip the one
+machine that needs it.
 """
 
 import asyncio
 from typing import NamedTuple
-from zlib import crc32
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Iterator
 lazy from pathlib import Path
 
 from agent.local.removed_checks import MAX_REMOVED, Loss
 from gossip.system.record_file import RecordFile
+from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question
 lazy from agent.local.checks import Checks
+lazy from agent.model.entries import ServiceEntry
 lazy from gossip.wire.report import Report, Run
 
 __all__ = ["StoredLosses"]
 
 
 class _Stored(NamedTuple):
-    """A loss since the `run` of an `event` name. It is stored as JSON, so do not rename a field."""
+    """A loss since the `run` of an `event` name, which has the Lamport time `age`.
+
+    It is stored as JSON, so do not rename a field.
+    """
 
     event: str
     run: str
-    version: int
+    age: int
     loss: Loss
 
 
@@ -45,11 +53,20 @@ class _Record(NamedTuple):
 
 
 class StoredLosses:
-    """The losses among an agent's `checks`. `own_report` answers a question about this member."""
+    """The losses among an agent's `checks`.
+
+    `own_report` answers a question about this member. `awaits_health` says whether an event name has
+    an unfinished rollout with ``-healthy`` and a given age.
+    """
 
     def __init__(
-        self, path: Path | None, checks: Checks, own_report: Callable[[Question], Report]
+        self,
+        path: Path | None,
+        checks: Checks,
+        own_report: Callable[[Question], Report],
+        awaits_health: Callable[[str, int], bool],
     ) -> None:
+        self._awaits_health = awaits_health
         self._checks = checks
         self._own_report = own_report
         self._record = _Record()
@@ -78,20 +95,42 @@ class StoredLosses:
         idle_for = report.idle_for or 0.0
         # The run has only a time of day, and the clock may have been set back since.
         recent = self._checks.losses(max(report.now - run.at, idle_for), idle_for)
-        stored = [one for one in self._record.losses if one.event == run.name]
-        if not stored:
-            return recent
-        ended = {one.service for one in recent if one.service} | self._with_new_check()
+        stored = list(self._stored_for(run))
+        # A service that came and went in one run was temporary, unless it replaced a vanished one.
+        gone = {one.service for one in stored if one.went_in_run}
+        recent = [
+            one._replace(went_in_run=False) if one.is_new and one.service not in gone else one
+            for one in recent
+        ]
+        ended = {one.service for one in recent if one.service}
+        # A new version may register, and give up before its handler ends.
+        ended |= self._with_new_check() - (gone if run.state is ReceiptState.RUNNING else set())
         known = {one.check_id for one in recent if one.check_id}
-        earlier = []
-        for _, run_id, version, loss in stored:
-            if loss.service in ended or loss.check_id in known:
+        lasting = (one for one in stored if not (one.service in ended or one.check_id in known))
+        return [*lasting, *recent]
+
+    def _stored_for(self, run: Run) -> Iterator[Loss]:
+        """Yield the stored losses that count against a run, which may be later than theirs."""
+        for name, run_id, age, loss in self._record.losses:
+            if name != run.name:
                 continue
             if run_id == run.id:
-                earlier.append(loss)
-            elif loss.went_in_run and version == _version_of(run):
-                earlier.append(loss._replace(is_failure=False))
-        return earlier + recent
+                yield loss
+                continue
+            self.note_change()
+            is_gated = self._awaits_health(name, age) and self._awaits_health(name, run.age)
+            if loss.went_in_run and is_gated:
+                yield loss._replace(is_failure=False)
+
+    def vanished(self, name: str, report: Report | None = None) -> list[ServiceEntry]:
+        """Return the services that count as registered for an event name, given its `report`."""
+        if not any(one.event == name for one in self._record.losses):
+            return []
+        report = report or self._own_report(Question(name))
+        losses = self.since_last_run(report)  # also notices a later run
+        if not (report.last and self._awaits_health(name, report.last.age)):
+            return []
+        return [one.as_service() for one in losses if one.went_in_run]
 
     def _with_new_check(self) -> set[str]:
         """Return the services that have a check, and "" if the node has got a new one of its own."""
@@ -123,9 +162,4 @@ class StoredLosses:
         if run is None:  # the handlers' runs are unknown while the agent starts or stops
             return [one for one in self._record.losses if one.event == name]
         losses = (one for one in self.since_last_run(report) if one.is_failure or one.went_in_run)
-        return [_Stored(name, run.id, _version_of(run), loss) for loss in losses]
-
-
-def _version_of(run: Run) -> int:
-    """Return a checksum of a run's payload, which is too short to give the payload away."""
-    return crc32(f"{run.size} {run.payload}".encode()) & 0xFFFF
+        return [_Stored(name, run.id, run.age, loss) for loss in losses]

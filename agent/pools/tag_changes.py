@@ -100,6 +100,12 @@ class TagChanges:
         self._file.rewrite()
         self._file.try_again()
 
+    def drop(self, names: Collection[str]) -> None:
+        """Begin to drop the changes of some tags, so that a start has their configured values."""
+        if self._changes.keys() & set(names):
+            self._changes = {k: v for k, v in self._changes.items() if k not in names}
+            self._file.rewrite()
+
     def reset(self, configured: Mapping[str, str]) -> None:
         """Begin to drop all changes, because these tags are configured from now on."""
         self._configured = configured

@@ -10,7 +10,6 @@ from typing import Any
 from agent.commands.support.base import CommandError
 from agent.commands.support.client import ApiError
 from agent.delivery.parts import name_order
-from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 lazy from agent.commands.rollout.effects import Waiting
 lazy from agent.commands.rollout.remote import Remote
@@ -39,10 +38,7 @@ def find_failed(
     """
     try:
         members = answer["Members"]
-        running = (MemberStatus.ALIVE, MemberStatus.FAILED)
-        asked = [
-            name for name, one in members.items() if one["Confirms"] and one["Status"] in running
-        ]
+        asked = [name for name, one in members.items() if one["Confirms"] and "Retired" not in one]
         if not answer.get("Retries"):
             raise CommandError(OLD_AGENT.format(agent=answer["Agent"] or "this agent"))
     except KeyError, TypeError, AttributeError:

@@ -1,27 +1,34 @@
 """``?unambiguous``: refuses a plain word that selects more members than its whole value would."""
 
+import asyncio
 from functools import partial
 
 from agent.delivery.selectors import Selector, plain_words
 from agent.delivery.service_words import ambiguous_service_word
 from agent.http.access import may_read
-from agent.http.api.fire_options import selector_of
+from agent.http.api.fire_options import selector_of, truth
 from agent.http.error_responses import HttpError
 from gossip.events import MemberStatus
 from gossip.wire.report import Question
 lazy from agent.delivery.selectors import PartialMatch
+lazy from agent.events.firing import FireOptions
 lazy from agent.http.endpoint import Call
 
 __all__ = ["ambiguous_word", "refuse_ambiguous"]
 
 PATIENCE = 1.0
 """Seconds for which a member may take to report its services. Later requests skip a silent one."""
+LEAST_SHARE = 0.5
+"""The share of ``?wait=`` that remains for the receipts, however long the questions take."""
 
 
-async def refuse_ambiguous(call: Call) -> None:
-    """Raise `HttpError` if a request to fire has an `ambiguous_word`."""
-    if match := await ambiguous_word(call):
+async def refuse_ambiguous(call: Call, options: FireOptions) -> FireOptions:
+    """Raise `HttpError` for an `ambiguous_word`, or return the options with the remaining `wait`."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + options.wait
+    if truth(call, "unambiguous", default=False) and (match := await ambiguous_word(call)):
         raise HttpError(400, f"Nothing was fired: {match.refusal()} {match.advice_for_http()}")
+    return options._replace(wait=max(deadline - clock(), options.wait * LEAST_SHARE))
 
 
 async def ambiguous_word(call: Call) -> PartialMatch | None:
@@ -34,8 +41,11 @@ async def ambiguous_word(call: Call) -> PartialMatch | None:
     if not (selector.has_plain_words or plain_words(service) or plain_words(tag)):
         return None
     cluster = call.agent.cluster
-    roster = await call.agent.lan.roll_call.take()
-    members = [one for one in cluster.members() + roster.awaited() if may_read(call, one.name)]
+    members = cluster.members()
+    if selector.has_plain_words:  # a roll call takes time, and shows no services
+        awaited = (await call.agent.lan.roll_call.take()).awaited()
+        members = cluster.members() + awaited
+    members = [one for one in members if may_read(call, one.name)]
     seen = [(one.name, one.tags) for one in members]
     selected = [one for one in seen if selector.selects(*one)]
     for match in selector.partial_matches(selected, seen):

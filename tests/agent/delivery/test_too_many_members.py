@@ -165,3 +165,26 @@ def test_other_events_may_be_empty(web):
     web.gossip("event -member=web-1 -retain deploy")
     web.gossip("event -member=web-1 -retain deploy")
     assert web.fire("retain&where=app=web", "")[0] == 200
+
+
+def test_a_client_may_decline_the_question(web):
+    offer(web, "web-1", "web")
+    offer(web, "web-10", "webdb")
+
+    assert web.fire("service=web&receipts&unambiguous=false")[0] == 200
+    assert web.has_run("v1") == {"web-1", "web-10"}
+
+
+def test_a_resume_is_refused_if_the_word_has_become_ambiguous(web):
+    offer(web, "web-1", "web")
+    web.failing.add("web-1")
+    job = f"event -batch=1 -id={ID}"
+    web.gossip(f"{job} -service=web deploy v2", status=2)
+    web.failing.clear()
+    offer(web, "web-10", "webdb")
+
+    output = web.gossip(f"{job} -service=web -retry-failed deploy v2", status=1)
+
+    assert "use -service='^web$'" in output
+    web.gossip(f"{job} -service=^web$ -retry-failed deploy v2")
+    assert web.has_run("v2") == {"web-1"}

@@ -265,3 +265,41 @@ def test_a_dry_run_names_the_members_and_repeats_none(web):
 
     assert "run again first: web-2" in web.gossip(f"{RETRY} -dry-run")
     assert runs(web) == [1, 1, 0, 0]
+
+
+def test_a_failed_member_that_is_away_is_no_success(web):
+    fail_at(web, "web-2", command=f"{SINGLE} deploy v2")
+    web.machines.stop("web-2")
+    web.machines.wait(5)
+
+    assert "web-2" in web.gossip(f"{SINGLE} -retry-failed deploy v2", status=2)
+
+    web.restart("web-2")
+    web.gossip(f"{SINGLE} -retry-failed deploy v2")
+    assert runs(web) == [1, 2, 1, 1]
+
+
+def test_a_failed_member_that_answers_only_during_the_command_is_repeated(web):
+    fail_at(web, "web-2")
+    find = Attempts.find
+    asked = []
+
+    async def misses_it_once(self, members):
+        asked.append(members)
+        return await find(self, [name for name in members if name != "web-2" or len(asked) > 1])
+
+    with patch.object(Attempts, "find", misses_it_once):
+        web.gossip(RETRY)
+
+    assert runs(web) == [1, 2, 1, 1]
+
+
+def test_a_new_agent_refuses_a_single_events_id_for_a_rollout(web):
+    web.gossip(f"{SINGLE} deploy v2")
+    web.gossip("event -handled deploy v3")
+    web.start("ci", tags={})
+
+    assert "a single event has this ID" in web.gossip(
+        f"{ROLL} -id={ID} deploy v2", status=1, at="ci"
+    )
+    assert runs(web) == [1, 1, 1, 1]

@@ -12,6 +12,7 @@ from tests.support.web_servers import ID, ROLL, printed
 pytestmark = pytest.mark.slow
 
 GATED = f"{ROLL} -retain -healthy=3s -wait=20s"
+BY_SERVICE = GATED.replace("-where=app=web", "-service=web")
 TTL = {"TTL": "1h", "Status": "passing"}
 
 
@@ -94,6 +95,62 @@ def test_a_rollback_passes_the_member_that_has_lost_its_application(web):
     web.scripts["web-1"] = web.register
 
     assert "Done: 2 handled.\n" in web.gossip(f"{GATED} deploy v1")
+
+
+def test_a_rollback_by_service_reaches_the_member_that_has_lost_it(web):
+    web.scripts["web-1"] = web.deregister
+    web.gossip(f"{BY_SERVICE} deploy v2", status=2)
+    web.restart("web-1")
+    assert "web-1" in web.gossip("receipts -service=web -expect=v1 deploy", status=2)
+    web.scripts["web-1"] = web.register
+
+    assert "Done: 2 handled.\n" in web.gossip(f"{BY_SERVICE} deploy v1")
+
+
+def test_a_single_event_reaches_it_too_and_ends_that(web):
+    web.scripts["web-1"] = web.deregister
+    web.gossip(f"{BY_SERVICE} deploy v2", status=2)
+    web.scripts.clear()
+
+    web.gossip("event -handled -service=web deploy off")
+    web.gossip("event -handled -service=web deploy v3")
+
+    assert web.ran["web-1"] == ["v2", "off"]
+
+
+@pytest.mark.parametrize("gated", [GATED, BY_SERVICE], ids=["-where", "-service"])
+def test_no_further_broken_version_reaches_the_next_machine(web, gated):
+    async def give_up(name):
+        await web.register(name)
+        await asyncio.sleep(1)
+        await web.deregister(name)
+
+    for version, script in (("v2", web.deregister), ("v3", None), ("v4", give_up), ("v5", None)):
+        web.scripts["web-1"] = script
+        web.gossip(f"{gated} deploy {version}", status=2)
+
+    assert not web.ran["web-2"]
+
+
+def test_a_service_that_went_without_a_gate_fails_no_later_rollout(web):
+    web.scripts["web-1"] = web.deregister
+    web.gossip("event -handled deploy v2")
+    web.scripts.clear()
+
+    web.gossip(f"{GATED} deploy v2")
+
+
+def test_a_temporary_service_is_no_application(web):
+    async def migrate(name):
+        await web.register(name, "migration", Check=TTL)
+        await web.put(name, "check/pass/service:migration")
+        await web.deregister(name, "migration")
+
+    web.machines.run(web.deregister("web-1"))
+    web.machines.wait(5)
+    web.scripts["web-1"] = migrate
+
+    web.gossip(f"{GATED} deploy v2")
 
 
 @pytest.mark.parametrize("more", [{}, {"ID": "web-1002"}], ids=["the same ID", "a new ID"])

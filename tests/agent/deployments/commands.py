@@ -82,9 +82,7 @@ class Commands:
             await asyncio.sleep(5 * LATENCY)
             event.ltime = self.logged_time(event)
 
-    def start(
-        self, event: Deployment, flags: Flags, agent: str, **kind: bool
-    ) -> asyncio.Task[None]:
+    def start(self, event: Deployment, flags: Flags, agent: str, **kind: Any) -> asyncio.Task[None]:
         """Start a command with the ID of a deployment. `kind` has further fields of `Command`."""
         command = Command(event, flags, agent, self._fleet.now, **kind)
         self._history.commands.append(command)

@@ -13,17 +13,17 @@ __all__ = ["has_died", "has_vanished", "may_have_died", "may_have_vanished"]
 
 
 def has_vanished(history: History, run: Run, at: float) -> bool:
-    """Whether the check went during a run, or during one of the same version just before it."""
+    """Whether the check went during a run, or in the unbroken series of gated runs that it ends."""
     earlier = reversed(_runs_up_to(history, run))
-    same = takewhile(lambda one: one.version == run.version, earlier)
-    removals = (when for one in same for when in _removals(history, one, one.ended_at))
+    gated = takewhile(lambda one: one.deployment.flags.healthy, earlier)
+    removals = (when for one in (run, *gated) for when in _removals(history, one, one.ended_at))
     return any(_is_remembered(history, run, when, at) for when in removals)
 
 
 def may_have_vanished(history: History, run: Run) -> bool:
     """Like `has_vanished`, whatever has happened since to the disk, or has run in between."""
-    same = (one for one in _runs_up_to(history, run) if one.version == run.version)
-    return any(_removals(history, one, one.ended_at) for one in same)
+    gated = (one for one in _runs_up_to(history, run) if one.deployment.flags.healthy)
+    return any(_removals(history, one, one.ended_at) for one in (run, *gated))
 
 
 def has_died(history: History, run: Run, at: float) -> bool:

@@ -128,7 +128,8 @@ class Repeat(Step):
 
 def _is_recent(stage: Stage, event: Deployment) -> bool:
     """Whether the logs are not yet about to drop an event."""
-    return event.began_at > stage.fleet.now - stage.fleet.settings["event_retention"] + NEWS_TIME
+    retention: float = stage.fleet.settings["event_retention"]
+    return event.began_at > stage.fleet.now - retention + NEWS_TIME
 
 
 @dataclass(frozen=True)

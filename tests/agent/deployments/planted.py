@@ -62,7 +62,8 @@ def _first_unit(self: software.Software, name: str) -> Unit:
 
 def _with_lax_retries(*arguments: Any) -> Batches:
     *others, retry_limit = arguments
-    return Batches(*others, None if retry_limit is None else retry_limit + 1)
+    others.append(None if retry_limit is None else retry_limit + 1)
+    return Batches(*others)
 
 
 async def _allow(*_: object) -> None:

@@ -125,6 +125,14 @@ async def test_serf_tags_ends_with_a_restart_also_beside_stored_changes(start, r
     assert await restarted(tags={"rack": "7"}, **RPC) == {"app": "web", "rack": "7", "zone": "b"}
 
 
+async def test_a_tag_that_serf_tags_has_deleted_does_not_return(start, restarted):
+    async with start(**RPC) as one:
+        await change(one, canary="yes")
+        await one.agent.user_tags.change({}, ["canary"], from_serf=True)
+
+    assert await restarted() == {}
+
+
 async def test_a_value_of_serf_tags_is_stored_once_the_route_sets_it_too(start, restarted):
     async with start(**RPC) as one:
         await serf_tags(one, {"app": "web"})

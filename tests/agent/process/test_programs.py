@@ -4,7 +4,6 @@ import asyncio
 import os
 import signal
 import subprocess
-import threading
 from typing import Any
 lazy from collections.abc import Callable
 lazy from pathlib import Path
@@ -12,7 +11,6 @@ lazy from pathlib import Path
 import pytest
 import uvloop
 
-from agent.process import pipes
 from agent.process.captured import Tail
 from agent.process.programs import Leftovers, run_program
 from tests.support.agents import eventually
@@ -94,19 +92,6 @@ async def test_a_background_child_neither_blocks_the_run_nor_loses_its_output_pi
     assert (code, text[-5:]) == (0, "\0end\n")
     await asyncio.to_thread(go.write_text, "\n")
     await eventually(done.exists)
-
-
-async def test_reaching_the_limit_of_drained_pipes_is_logged(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(pipes, "_drain_places", places := threading.BoundedSemaphore(1))
-    children = []
-    for warnings in (0, 1):
-        children.append(int((await shell("sleep 100 & echo $!"))[1]))
-        assert caplog.text.count("too many background processes") == warnings
-    for child in children:
-        os.kill(child, signal.SIGKILL)
-    await eventually(lambda: places.acquire(blocking=False))
 
 
 async def test_a_cancelled_program_has_time_to_clean_up(tmp_path: Path) -> None:

@@ -12,9 +12,10 @@ The folder is synced when a file is created or renamed. If a power cut took the 
 would count as new and skip its waiting events in silence. A file that is left empty reports a loss.
 
 The state that begins a run is synced, so that a power cut does not repeat the run; see
-`gossip.system.syncs`. The run waits for that, except in a burst: one sync for each run would limit a
-handler to the disk's rate of syncs. It need not wait for the event log's sync. If a cut takes the
-event from the log and a peer supplies it again, the state's high-water marks reveal the repeat.
+`gossip.system.syncs`. The run waits for that, until its burst has spent `MAX_BURST_WAIT` on syncs. So
+a catch-up is safe, and a flood is not limited to the disk's rate of syncs. A run need not wait for the
+event log's sync. If a cut takes the event from the log and a peer supplies it again, the state's
+high-water marks reveal the repeat.
 
 A `latest` run waits up to 2 s until its beginning is synced, and then starts with a warning.
 """
@@ -60,7 +61,9 @@ MAX_NAMES = 640
 MAX_WAIT = 0.25
 """Seconds that a handler waits for a write at most."""
 BURST = 0.25
-"""A run that begins within this many seconds of the one before does not wait for a sync."""
+"""A run that begins within this many seconds of the one before belongs to the same burst."""
+MAX_BURST_WAIT = 0.5
+"""Seconds that a burst spends on syncs. Its further runs do not wait for theirs."""
 RETRY_INTERVAL = 1.0
 """Seconds from a failed write to the next attempt. A kill meanwhile loses the reader's place."""
 CLOSE_TIMEOUT = 3.0
@@ -183,6 +186,7 @@ class ProgressFile:
         self._has_new_name = state is None
         self._must_sync = False  # after the next write
         self._last_run_at = -inf
+        self._burst_wait = 0.0  # seconds that the present burst has spent on syncs
         self._is_failing = self._is_sync_failing = self._is_slow = False
         thread = folder.worker if folder else name
         self._writer = Writer(thread, self._next_job, self._written, RETRY_INTERVAL)
@@ -203,7 +207,7 @@ class ProgressFile:
             self._writer.write_within(within)
 
     async def save_now(self, state: ReaderState) -> None:
-        """Set the state that begins a run. Wait until it is written and, outside a burst, synced.
+        """Set the state that begins a run. Wait until it is written and, outside a flood, synced.
 
         A slow or failing disk ends the wait early, with a warning.
         """
@@ -211,7 +215,8 @@ class ProgressFile:
         self._submitted = None  # an equal state may have been written without a sync
         self._must_sync = True
         clock = asyncio.get_running_loop().time
-        is_burst = clock() - self._last_run_at < BURST
+        if clock() - self._last_run_at >= BURST:
+            self._burst_wait = 0.0
         if not self._is_slow and not await self._writer.flush(MAX_WAIT):
             self._is_slow = True
             log.warning(
@@ -219,8 +224,10 @@ class ProgressFile:
                 " handlers do not wait for their cursors"
             )
         self._writer.write()
-        if not (is_burst or self._is_slow):
+        if self._burst_wait < MAX_BURST_WAIT and not self._is_slow:
+            began_at = clock()
             await self._synced()
+            self._burst_wait += clock() - began_at
         self._last_run_at = clock()
 
     async def close(self) -> None:

@@ -15,7 +15,9 @@ AGE_STEP = 1.0
 QUEUE_TIME = 2.0
 """Seconds after which a sender that lists only itself gives up the gossip of an event."""
 BURST = 0.25
-"""A run that begins within this many seconds of the one before need not wait for its sync."""
+"""A run that begins within this many seconds of the one before belongs to the same burst."""
+BURST_WAIT = 0.5
+"""Seconds that a burst spends on syncs. Its further runs need not wait for theirs."""
 BURST_SYNCS = 2
 """The syncs whose runs a power cut may then repeat."""
 
@@ -103,13 +105,16 @@ class Witness:
             observers.discard(name)
 
     def lost_power(self, name: str) -> None:
-        """A machine loses power. It may forget a contact, and repeat the last runs of a burst."""
-        memory, before = self._memories[name], -inf
-        unsynced_from = self._clock() - BURST_SYNCS * self._sync_time
+        """A machine loses power. It may forget a contact, and repeat the last runs of a flood."""
+        memory, syncs = self._memories[name], BURST_SYNCS * self._sync_time
+        unsynced_from = self._clock() - syncs
         if memory.contact_at >= unsynced_from:  # `join` does not wait for a sync
             memory.contact_at = memory.came_at = inf
+        before = burst_from = -inf
         for number, at in memory.runs.items():
-            if at >= unsynced_from and at - before <= BURST:
+            if at - before > BURST + syncs:
+                burst_from = at - syncs  # its first run has waited too
+            elif at >= unsynced_from and before - burst_from >= BURST_WAIT:
                 memory.may_repeat.add(number)
             before = at
 

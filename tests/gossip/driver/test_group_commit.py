@@ -17,7 +17,7 @@ import pytest
 from agent.rpc.server import RpcServer
 from gossip import Cluster, Config
 from gossip.driver import snapshot_file
-from gossip.handlers.cursors import ProgressFiles, ReaderState
+from gossip.handlers.cursors import MAX_BURST_WAIT, ProgressFiles, ReaderState
 from gossip.serf.event_log.stored import StoredLog
 from gossip.serf.snapshot import Snapshot
 from gossip.system import held_result, syncs, worker
@@ -291,6 +291,18 @@ async def test_a_stop_syncs_the_events_that_have_just_arrived(site):
     assert b"the-last" in site.disk.kept(site.log("a"))
 
 
+@virtual
+async def test_each_run_of_a_catch_up_is_synced_before_it_begins(tmp_path, disk):
+    files = ProgressFiles(tmp_path)
+    file = files.create("aa")
+    for _ in range(2):  # each burst has its own time for syncs
+        for missed in range(20):
+            await file.save_now(ReaderState("", missed))
+            assert disk.kept(file.path) == file.path.read_bytes()
+        await asyncio.sleep(1)
+    await files.close()
+
+
 # What it costs
 
 
@@ -309,7 +321,7 @@ async def test_a_lone_fire_waits_for_one_sync_and_nobody_else_does(site):
 
 
 @virtual
-async def test_200_fires_of_20_clients_and_their_runs_take_under_half_a_second_more(site):
+async def test_200_fires_of_20_clients_and_their_runs_take_under_a_second_more(site):
     async def client():
         for _ in range(10):
             await a.fire("job")
@@ -327,7 +339,7 @@ async def test_200_fires_of_20_clients_and_their_runs_take_under_half_a_second_m
     site.disk.seconds = SYNC
     site.disk.syncs.clear()
 
-    assert await seconds_of(burst(400)) - without_syncs <= 0.5
+    assert await seconds_of(burst(400)) - without_syncs <= 0.5 + MAX_BURST_WAIT
     assert site.disk.syncs["log"] <= 2 * 25  # at both members
 
 
@@ -496,7 +508,8 @@ async def test_a_cancelled_fire_leaves_the_sync_to_the_others(site):
 async def test_a_cursor_that_is_renamed_before_its_sync_is_synced(tmp_path, disk, caplog):
     files = ProgressFiles(tmp_path)
     file = files.create("aa")
-    await file.save_now(ReaderState("", 1))
+    for _ in range(30):  # a flood, whose further runs wait for no sync
+        await file.save_now(ReaderState("", 1))
     for missed in (2, 3):  # the second sync waits for the first
         await file.save_now(ReaderState("", missed))
     files.rename(file, "bb")

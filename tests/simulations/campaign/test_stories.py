@@ -57,11 +57,13 @@ def test_e15_a_slow_clock_excuses_only_what_the_first_contact_lacked(clock_error
 
 
 @pytest.mark.parametrize(
-    ("gap", "until_cut", "broken"), [(0.1, 0.1, []), (1, 0.1, ["E16"]), (0.1, 0.3, ["E16"])]
+    ("earlier", "gap", "until_cut", "broken"),
+    [(6, 0.1, 0.1, []), (2, 0.1, 0.1, ["E16"]), (6, 1, 0.1, ["E16"]), (6, 0.1, 0.3, ["E16"])],
 )
-def test_e16_a_power_cut_may_repeat_only_the_last_runs_of_a_burst(gap, until_cut, broken):
+def test_e16_a_power_cut_may_repeat_only_the_last_runs_of_a_flood(earlier, gap, until_cut, broken):
     court = Court()
-    court.fire("b")
+    for _ in range(earlier):
+        court.fire("b", after=0.1)
     number = court.fire("b", after=gap)
     court.now += until_cut
     court.witness.lost_power("b")

@@ -4,7 +4,7 @@ docs/reference/delivery.md#after-a-power-cut has events and handlers. The page o
 the agent's other data.
 
 An event is synced at its sender before the response, and the beginning of a run before that run. In
-a burst, only the runs of `latest` handlers wait for that. Outcomes and the progress of a rollout are
+a flood, only the runs of `latest` handlers wait for that. Outcomes and the progress of a rollout are
 not synced.
 """
 

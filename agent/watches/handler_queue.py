@@ -11,7 +11,7 @@ import asyncio
 from collections import deque
 from functools import partial
 from typing import NamedTuple
-lazy from collections.abc import Awaitable, Callable
+lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from agent.watches.serf_handlers import event_variables, user_event
 from gossip.handlers.event_reader import warn_missed
@@ -23,14 +23,16 @@ lazy from gossip.handlers.event_reader import Begin, EventReader
 lazy from gossip.handlers.selection import Taken
 lazy from gossip.wire.receipt import Receipt
 
-__all__ = ["HandlerQueue"]
+__all__ = ["Change", "HandlerQueue"]
 
 QUEUE = 4096
 """Limit on waiting member changes, and on waiting bursts. The oldest change is dropped, and the
 oldest burst joins the next."""
 
 
-class _Change(NamedTuple):
+class Change(NamedTuple):
+    """A member change, and the position that the log had when it arrived."""
+
     position: int
     arrived_at: float
     call: Invocation
@@ -40,6 +42,7 @@ class HandlerQueue:
     """What waits for one handler. `reader` is None if the plan takes no user events.
 
     `retention` is the age in seconds at which a change is given up if the handler does not start.
+    `inherited` are the changes that waited for a removed handler.
     """
 
     def __init__(
@@ -48,6 +51,7 @@ class HandlerQueue:
         reader: EventReader | None,
         handle: Callable[[Invocation], Awaitable[Receipt]],
         retention: float,
+        inherited: Iterable[Change] = (),
     ) -> None:
         self._runner = runner
         self._reader = reader
@@ -55,10 +59,11 @@ class HandlerQueue:
         self._retention = retention
         self._clock = asyncio.get_running_loop().time
         self._wake = reader.wake if reader else asyncio.Event()
-        self._changes: deque[_Change] = deque(maxlen=QUEUE)
+        self._changes: deque[Change] = deque(inherited, maxlen=QUEUE)
+        self._handed_over: set[int] = set()  # the IDs of the changes that an heir runs
         self._bursts: deque[int] = deque(maxlen=QUEUE)
         self._dropped = 0
-        self._started: _Change | None = None
+        self._started: Change | None = None
         runner.count_changes = self._count_changes
         self.end_burst()
 
@@ -67,15 +72,24 @@ class HandlerQueue:
         if self._wants(call):
             self._dropped += len(self._changes) == QUEUE
             self._changes.append(
-                _Change(self._reader.end if self._reader else 0, self._clock(), call)
+                Change(self._reader.end if self._reader else 0, self._clock(), call)
             )
             self._wake.set()
 
     def close(self) -> None:
         """Report the member changes that will get no run."""
-        self._warn(
-            self._dropped + len(self._changes), "stopped before these member events had a run"
-        )
+        lost = self._dropped + len(self._changes) - len(self._handed_over)
+        self._warn(lost, "stopped before these member events had a run")
+
+    def waiting(self, kind: str) -> list[Change] | None:
+        """Return the changes of a kind that have not begun, or None if the plan takes none."""
+        if not any(one.takes(kind, "") for one in self._runner.plan.filters):
+            return None
+        return [one for one in self._changes if one.call.kind == kind and one is not self._started]
+
+    def hand_over(self, changes: Sequence[Change]) -> None:
+        """Leave changes to an heir, after the runner's `stop`."""
+        self._handed_over.update(map(id, changes))
 
     def end_burst(self) -> None:
         """Let the coalescable events that the log has now be handled."""
@@ -137,7 +151,7 @@ class HandlerQueue:
             raise
         self._remove(change)
 
-    def _remove(self, change: _Change) -> None:
+    def _remove(self, change: Change) -> None:
         if self._changes[0] is change:
             self._changes.popleft()
         else:  # it left the full queue during its run
@@ -166,7 +180,8 @@ class HandlerQueue:
         )
 
     def _count_changes(self) -> int:
-        return sum(self._wants(one.call) for one in self._changes if one is not self._started)
+        waiting = (one for one in self._changes if one is not self._started)
+        return sum(self._wants(one.call) for one in waiting) - len(self._handed_over)
 
     def _wants(self, call: Invocation) -> bool:
         return any(one.takes(call.kind, call.name) for one in self._runner.plan.filters)

@@ -1,8 +1,9 @@
 """Gives each watch a stable ID, so that it keeps its position after an edit.
 
-Several handlers with one filter that are edited at once must each keep their program, or their URL up
-to the ``?``. A handler that is removed, and added again with the same filter and command, has the same
-ID. It therefore repeats no event.
+Several handlers with one filter that are edited at once are told apart by their program, or their URL
+up to the ``?``. One that is not recognized inherits instead; see `agent.watches.succession`. A handler
+that is removed, and added again with the same filter and command, has the same ID. It therefore
+repeats no event.
 """
 
 import json

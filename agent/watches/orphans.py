@@ -174,24 +174,28 @@ class Orphans:
             warn_unreadable("the list of running handlers", self._path, error)
             self._path = None
 
-    def of(self, plan: Plan, all_plans: Sequence[Plan], former: Sequence[str]) -> list[Orphan]:
+    def of(
+        self, plan: Plan, all_plans: Sequence[Plan], formers: Iterable[Sequence[str]]
+    ) -> list[Orphan]:
         """Begin to wait for the orphans of a plan that starts, and return them.
 
-        The plan may have been edited since. `former` are the fingerprints in its progress file, if
-        it has one. It takes no orphan that belongs to another of `all_plans`. One that belongs to
-        none of them holds all plans with its filter, since any of those may be its successor.
+        The plan may have been edited since. `formers` are the fingerprints in its progress file, or
+        those of the handlers that it inherits from. It takes no orphan that belongs to another of
+        `all_plans`. One that belongs to none of them holds all plans with its filter, since any of
+        those may be its successor.
         """
         if not self._found:
             return []
         others = (one for one in all_plans if one is not plan)
         new = dict(enumerate(map(fingerprints_of, (plan, *others))))
+        own = {new[0], *map(tuple, formers)}
         pairs = predecessors(new, self._found)
         owned = {*new.values(), *(self._found[process] for process in pairs.values())}
         return [
             self._wait_for(process, plan)
             for process, fingerprints in self._found.items()
             if process == pairs.get(0)
-            or fingerprints in {new[0], tuple(former)}
+            or fingerprints in own
             or (fingerprints not in owned and has_same_filter(fingerprints, new[0]))
         ]
 

@@ -29,7 +29,8 @@ path to a handler:
 After a restart, either the progress file or the outcomes file can be out of date. The handler's
 *record*, `gossip/handlers/record.py`, reconciles them without I/O. It answers whether the
 handler has run an event, and how that run ended. `gossip/handlers/handler_keys.py` lets a
-handler find its runs when its progress file is gone.
+handler find its runs when its progress file is gone. `gossip/handlers/inheritance.py` passes a
+removed handler's waiting events to a new one.
 
 `gossip/serf/event_log/__init__.py` follows an outcome back to the sender, as a receipt.
 

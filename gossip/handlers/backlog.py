@@ -27,6 +27,7 @@ from gossip.handlers.lookahead import Lookahead
 from gossip.handlers.selection import Selection
 lazy from gossip.consul_events import FiredEvent
 lazy from gossip.handlers.catch_up import CatchUp
+lazy from gossip.handlers.cursors import Floors
 lazy from gossip.handlers.record import RunRecord
 lazy from gossip.handlers.runner import Runner
 lazy from gossip.handlers.selection import Accepts, Taken
@@ -99,6 +100,11 @@ class Backlog:
         self.position = first
         self.delayed: list[Taken] = []
         self.arrivals = Arrivals(lambda: self.end)
+
+    @property
+    def selection(self) -> Selection:
+        """The handler's filter."""
+        return self._selection
 
     @property
     def end(self) -> int:
@@ -276,7 +282,14 @@ class Backlog:
             delayed=len(self.delayed),
             names=self._selection.names,
             latest=self._ahead.latest.stored(self._runner.options.latest),
+            floors=self.floors_after(self.position),
         )
+
+    def floors_after(self, position: int) -> Floors:
+        """Return the floors for a state that names the delayed events and those after a position."""
+        if self.delayed:
+            position = min(position, self.delayed[0].position - 1)
+        return self._selection.floors_after(position)
 
     def resume(self, saved: ReaderState, start: int) -> bool:
         """Restore the position, filter and delayed events of the previous start.
@@ -297,6 +310,7 @@ class Backlog:
         self.position = position
         if saved.names:
             self._selection = Selection(self._feed, saved.names, self._selection.accepts)
+        self._selection.restore_floors(saved.floors, start)
         if saved.delayed_after:
             found = self._selection.between(saved.delayed_after, position)
             self.delayed = [taken for taken in found if taken.logged.coalesce]

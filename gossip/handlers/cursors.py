@@ -46,7 +46,10 @@ from gossip.system.syncs import Syncs, SyncThreads
 from gossip.system.writer import Job, Writer
 lazy from gossip.serf.event_log.latest import StoredLatest
 
-__all__ = ["ProgressFile", "ProgressFiles", "ReaderState"]
+type Floors = tuple[tuple[str, str], ...]
+"""The hash of a name, and a cursor. The empty name stands for all that have no floor of their own."""
+
+__all__ = ["Floors", "ProgressFile", "ProgressFiles", "ReaderState"]
 
 log = logging.getLogger(__name__)
 
@@ -92,6 +95,7 @@ class ReaderState(NamedTuple):
         ran: like `latest`, but the last events that the handler has run; see `record`.
         catch_ups: the interrupted runs of a retained event.
         moves: how often the member had moved to another pool when this was saved.
+        floors: hide the events that the handler has not inherited; see `inheritance`.
     """
 
     after: str
@@ -110,6 +114,7 @@ class ReaderState(NamedTuple):
     ran: "StoredLatest" = ()
     catch_ups: int = 0
     moves: int = 0
+    floors: "Floors" = ()
 
 
 _FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
@@ -205,6 +210,12 @@ class ProgressFile:
         self.state = state
         if self._path and state != self._submitted:
             self._writer.write_within(within)
+
+    def create_with(self, state: ReaderState) -> None:
+        """Set the first state, and write it before any file that is deleted later."""
+        self.state = state
+        self._must_sync = True
+        self._writer.write()
 
     async def save_now(self, state: ReaderState) -> None:
         """Set the state that begins a run. Wait until it is written and, outside a flood, synced.
@@ -389,6 +400,8 @@ def _encode(state: ReaderState) -> bytes:
         del fields["ran"]
     if not state.moves:
         del fields["moves"]
+    if not state.floors:
+        del fields["floors"]
     content = checked_line(first) + checked_line(fields)
     if len(content) > BLOCK and state.high_water_marks:
         return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
@@ -427,6 +440,7 @@ def _decode(content: bytes) -> ReaderState:
             ),  # release 0.4.0 has only the latter
             catch_ups=int(more.get("catch_ups", 0)),
             moves=int(more.get("moves", 0)),
+            floors=_floors(more.get("floors", ())),
         )
     except ValueError, TypeError, KeyError:
         return ReaderState(*values)
@@ -434,6 +448,13 @@ def _decode(content: bytes) -> ReaderState:
 
 def _ranks(rows: Any) -> StoredLatest:
     return tuple((str(key), int(ltime), str(ident)) for key, ltime, ident in rows)
+
+
+def _floors(rows: Any) -> Floors:
+    floors = tuple((str(key), str(cursor)) for key, cursor in rows)
+    for _, cursor in floors:
+        check_cursor(cursor)
+    return floors
 
 
 # These functions block

@@ -9,7 +9,7 @@
 
 Invariants:
 
-* Each event for the handler runs, is superseded or coalesced, or is counted as missed.
+* Each event for the handler runs, is superseded, coalesced or inherited, or is counted as missed.
 * It runs at most once, because the handler may have restarted the machine itself. So a run is saved
   before the handler gets its input. Only an idempotent watch gets an interrupted run again.
 * The position is not saved while STARTING, because it has passed events that may be put back.
@@ -30,9 +30,11 @@ lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from gossip.handlers.backlog import Backlog, Skip
 from gossip.handlers.catch_up import CatchUp
-from gossip.handlers.outcomes import INTERRUPTED, NEVER_STARTED, failure
+from gossip.handlers.inheritance import Legacy
+from gossip.handlers.outcomes import INTERRUPTED, NEVER_STARTED, RECEIVED, failure
 from gossip.handlers.reporter import Reporter
 from gossip.handlers.runner import NotStartedError
+from gossip.handlers.selection import takes
 from gossip.serf.coalesce import MAX_USER_EVENTS
 from gossip.system.log_values import Value
 from gossip.system.tasks import is_cancelled
@@ -81,6 +83,8 @@ class EventReader:
     Attributes:
         wake: set when the log has new entries, and after an edit.
         missed: the losses since the last run. A loss of unknown size counts as 1.
+        heirs: the readers that were added when this one was removed.
+        lost: the positions of removed handlers' events that `missed` has counted.
     """
 
     def __init__(
@@ -117,12 +121,17 @@ class EventReader:
         self._run_state = RunState.IDLE
         self._to_repeat: list[Taken] = []
         self._handed_out: list[Taken] = []  # taken for a run that has not been attempted yet
+        self._attempted: Sequence[Taken] = ()  # the events of the last attempt
+        self._inherited: dict[int, Taken] = {}  # by position; an heir runs these
+        self._last_attempt: Sequence[Taken] = ()  # one that had begun at the removal
         self._unrecorded: tuple[Sequence[Taken], Receipt] | None = None  # a run that has ended
         self._repeats = 0  # how often the current run has been repeated
         self._journal = journal
         self._catch_ups = saved.catch_ups if saved else 0
         self.wake = self._backlog.arrivals
         self.missed = 0
+        self.heirs: list[EventReader] = []
+        self.lost: set[int] = set()
         if saved is not None:
             self._resume(saved)
         if self._run_state is RunState.IDLE:
@@ -136,22 +145,64 @@ class EventReader:
         """Note that the entries from now on are not for this handler."""
         self._backlog.stop_at_end()
 
+    def legacy(self) -> Legacy:
+        """Return what the handler leaves behind, once it has been told to stop."""
+        backlog = self._backlog
+        pending = [*backlog.delayed, *self._handed_out]
+        if self._run_state is RunState.STARTING:
+            pending += self._attempted
+        state = self._idle_state()
+        if self._run_state is RunState.RUNNING:
+            self._last_attempt = self._attempted
+            state = state._replace(missed=0)  # that run is told
+        positions = {taken.position for taken in pending if not taken.is_retained}
+        interrupted = self.to_repeat or ()
+        return Legacy(
+            state, backlog.selection, self._record, backlog.position, positions, interrupted
+        )
+
+    def hand_over(self, events: Sequence[Taken]) -> None:
+        """Leave waiting events to an heir. This reader neither begins them nor answers for them."""
+        self._inherited.update((taken.position, taken) for taken in events)
+        self._journal.withdraw(self._record.key, events)
+
     def close(self) -> None:
         """End after the last run. Without a progress file, what is unfinished is missed."""
         self._feed.unlisten(self.wake)
         if self in self._journal.readers:
             self._journal.readers.remove(self)
             self._catch_up.retained_events.listeners.remove(self.wake)
+        self._journal.withdraw(self._record.key, self._inherited.values())
         self._reporter.close()
         self.stop_at_end()
         if (saved := self._file.state) is None:
             return
         if self._file.is_deleted:
             running = 0 if self._runner.has_left_thread else saved.running
-            lost = running + saved.delayed + len(self._backlog.unread())
-            self._lose(lost, "stopped before the handler had dealt with them")
+            left = self._left_behind()
+            self._lose(running + len(left), "stopped before the handler had dealt with them")
+            self._tell_heirs(left)
         elif "event_log_errors" in self._cluster.stats() and not self._backlog.unread():
             self._file.save(saved._replace(is_ahead=True), 0.0)
+
+    def _left_behind(self) -> list[Taken]:
+        waiting = (*self._backlog.delayed, *self._backlog.unread())
+        return [taken for taken in waiting if taken.position not in self._inherited]
+
+    def _tell_heirs(self, left: Sequence[Taken]) -> None:
+        """Count the attempt that had begun at the removal as missed, unless it was completed."""
+        positions = {taken.position for taken in left}
+        for taken in _logged(self._last_attempt):
+            if self._run_state is RunState.INTERRUPTED or taken.position in positions:
+                for heir in self.heirs:
+                    heir.note_lost(taken)
+
+    def note_lost(self, taken: Taken) -> None:
+        """Count an event that a removed handler did not finish, if this one takes its name."""
+        if takes(self._runner.options.names, taken.event.name) and taken.position not in self.lost:
+            self.lost.add(taken.position)
+            self.missed += 1
+            self.wake.set()
 
     @property
     def end(self) -> int:
@@ -176,11 +227,14 @@ class EventReader:
 
     def count_waiting(self) -> int:
         """Return the number of events that wait, apart from those of the current run."""
-        return len(self._backlog.unread()) + len(self._backlog.delayed) + len(self.to_repeat or ())
+        return len(self._left_behind()) + len(self.to_repeat or ())
 
     def outcome_of(self, logged: UserEvent) -> Receipt:
         """Return this handler's outcome for a logged event."""
-        return self._reporter.outcome_of(self._feed.position(logged.cursor or "") or 0, logged)
+        position = self._feed.position(logged.cursor or "") or 0
+        if position in self._inherited:
+            return RECEIVED
+        return self._reporter.outcome_of(position, logged)
 
     def may_be_running(self, logged: UserEvent) -> bool:
         """Whether a run has begun that may include a logged event, and has no outcome."""
@@ -308,6 +362,7 @@ class EventReader:
         if logged or not runner.holdup.age:
             runner.holdup.hold(self.wake.time_of(logged[0].position if logged else self.end + 1))
         self._run_state = RunState.STARTING
+        self._attempted = events
         self._to_repeat = []
         self._handed_out = []
 
@@ -374,6 +429,8 @@ class EventReader:
 
     async def _begin(self, events: Sequence[Taken], missed: int) -> None:
         """Save that the handler gets these events and this number of losses."""
+        if any(taken.position in self._inherited for taken in _logged(events)):
+            raise NotStartedError("another handler has inherited the event")
         self._run_state = RunState.RUNNING
         self._reporter.note_begin(events)
         self._journal.activity.begin(self._record.key, [taken.event.name for taken in events])
@@ -386,6 +443,7 @@ class EventReader:
         state = self._idle_state()._replace(
             running_after=self._feed.cursor(after),
             running=len(logged),
+            floors=self._backlog.floors_after(after),
             repeats=self._repeats,
             catch_ups=self._catch_ups + len(events) - len(logged),
         )

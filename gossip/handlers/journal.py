@@ -227,6 +227,12 @@ class RunJournal:
         """Note that a handler has stopped, so its open runs have failed, as the next start finds."""
         self._table.end_open_runs(handler)
 
+    def withdraw(self, handler: str, events: Iterable[Taken]) -> None:
+        """Forget that a handler could not start for these events, because another inherits them."""
+        found = [self._table.withdraw(one.event.name, one.event.id, handler) for one in events]
+        if any(found):
+            self._file.rewrite()
+
     def outcome_of(self, event: FiredEvent) -> Receipt | None:
         """Return an event's worst outcome at all handlers, removed ones too. None without any."""
         runs = self._table.of(event.name, event.id).values()

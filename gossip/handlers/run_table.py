@@ -74,6 +74,14 @@ class RunTable:
         self.of(run.name, run.id)[run.handler] = run
         self._note_open(run)
 
+    def withdraw(self, name: str, ident: str, handler: str) -> bool:
+        """Remove a handler's attempts at an event, unless one began. Return whether there were any."""
+        runs = self.of(name, ident)
+        if handler not in runs or has_begun(runs[handler]):
+            return False
+        del runs[handler]
+        return True
+
     def end_open_runs(self, handler: str | None = None) -> bool:
         """Let the unfinished runs of one handler, or of all, fail. Return whether there were any."""
         found = [

@@ -78,7 +78,8 @@ def test_only_the_loss_of_a_protection_warns(kept, removed, warning):
     ("handlers", "reason"),
     [
         ((), "it was removed"),
-        (("user:a,user:b=true",), "changed too much"),
+        (("user:b=true",), "no new handler has inherited them"),
+        (("user:a,user:b=true",), ""),
         (("user:b=sleep 600",), "its filter has changed"),
         (("user:a=true",), ""),
         (("user:a,user:b=sleep 600",), ""),

@@ -156,6 +156,13 @@ class Internals:
         return self._pool.node.has_joined
 
     @property
+    def is_name_contested(self) -> bool:
+        """Whether a process elsewhere answers with this member's name and ID, or is being asked."""
+        reclaim = self._pool.node.membership.transitions.name_reclaim
+        is_asking = reclaim.step is not None and not reclaim.step.done
+        return reclaim.rival is not None or (is_asking and not self.has_joined)
+
+    @property
     def event_gaps_version(self) -> tuple[int, int]:
         """A value that changes whenever this member skips old events, or gives up missing ones."""
         node = self._pool.node

@@ -5,7 +5,7 @@ import logging
 
 from gossip.system.log_values import Value
 
-__all__ = ["BUSY", "HOLD_LIMIT", "NOT_STARTED", "REFUSED", "Holdup"]
+__all__ = ["BUSY", "HOLD_LIMIT", "NOT_ADMITTED", "NOT_STARTED", "REFUSED", "Holdup"]
 
 log = logging.getLogger(__name__)
 
@@ -14,6 +14,7 @@ HOLD_LIMIT = 60.0
 
 BUSY = "it is still running"
 NOT_STARTED = "it cannot be started or reached"
+NOT_ADMITTED = "the pool has not admitted this agent, which may be a clone"
 REFUSED = "its token is refused"
 
 

@@ -143,6 +143,10 @@ class Runner:
             if self.is_stopping and not self._runs:
                 self.task.cancel()  # at its next wait, so the caller still records the outcome
 
+    def start_after(self, task: asyncio.Task[None]) -> None:
+        """Let the first run wait for one more task. Call it before the runner's task begins."""
+        self._after = [*self._after, task]
+
     async def wait_for_predecessors(self) -> None:
         """Wait for the tasks that must end before the first run."""
         if self._after:

@@ -9,10 +9,13 @@ lazy from agent.config.derived import UncheckedConfig
 
 __all__ = ["slips"]
 
+MAX_SHOWN = 60
+"""Characters of an event's name that a warning shows."""
+
 
 def slips(config: UncheckedConfig) -> list[str]:
     """Return the warnings. All are about reloadable settings, so a reload shows them too."""
-    return [*_bare_durations(config), *_unmatchable_origins(config)]
+    return [*_bare_durations(config), *_unmatchable_origins(config), *_starred_names(config)]
 
 
 def _bare_durations(config: UncheckedConfig) -> Iterator[str]:
@@ -34,3 +37,17 @@ def _unmatchable_origins(config: UncheckedConfig) -> Iterator[str]:
         else:
             continue
         yield f"http_config.allow_origins: {origin!r} matches no page; {remedy}"
+
+
+def _starred_names(config: UncheckedConfig) -> Iterator[str]:
+    names = []
+    for plan in config.all_watches:
+        names += [one.name for one in plan.filters]
+        if plan.kind == "event":
+            names.append(dict(plan.query).get("name", ""))
+    for name in dict.fromkeys(names):
+        if "*" in name:
+            yield (
+                f"a handler for {name[:MAX_SHOWN]!r} gets only events with exactly that name,"
+                " because * is no wildcard; list each name, or leave the name out to get all"
+            )

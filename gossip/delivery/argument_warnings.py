@@ -12,7 +12,7 @@ from gossip.consul_events import FiredEvent
 from gossip.events import Event, Gap, OptInEvent, UserEvent
 lazy from gossip.delivery.subscriptions import Subscription
 
-__all__ = ["warn_if_generator", "warn_if_silent"]
+__all__ = ["warn_if_generator", "warn_if_silent", "warn_if_starred"]
 
 logger = logging.getLogger(__name__)
 
@@ -33,6 +33,15 @@ def warn_if_silent(subscription: Subscription[Any], *, reads_log: bool) -> None:
                 "a subscription will yield no event, because kinds has no class of event, such as"
                 " UserEvent or MemberJoined"
             )
+
+
+def warn_if_starred(name: str) -> None:
+    """Warn about a handler's event name that looks like a pattern."""
+    if "*" in name:
+        text = (
+            "the handler for %r gets only events with exactly that name, because * is no wildcard"
+        )
+        logger.warning(text, name)
 
 
 def warn_if_generator(what: str, name: str, handler: object) -> None:

@@ -25,7 +25,7 @@ from gossip.consul_events import (
     has_service,
     select_event,
 )
-from gossip.delivery.argument_warnings import warn_if_generator
+from gossip.delivery.argument_warnings import warn_if_generator, warn_if_starred
 from gossip.errors import WireError
 from gossip.handlers.cursors import ProgressFiles
 from gossip.handlers.event_reader import EventReader
@@ -110,6 +110,7 @@ class EventHandlers:
         if not (given.on_missed is None or callable(given.on_missed)):
             raise TypeError(f"on_missed is {type(given.on_missed).__name__}, not a function")
         services = checked_services(given.services)
+        warn_if_starred(given.name)
         warn_if_generator("the event handler", given.name, given.handler)
         warn_if_generator("on_missed", given.name, given.on_missed)
         if handler := self._handlers.get(given.name):

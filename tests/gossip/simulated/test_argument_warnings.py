@@ -84,6 +84,13 @@ async def test_a_handler_that_is_a_generator_gets_a_warning(gossip_cluster, capl
     ]
 
 
+async def test_a_star_in_the_name_of_a_handler_gets_a_warning(gossip_cluster, caplog):
+    gossip_cluster["node1"].on_event("flag.*", print)
+
+    (message,) = caplog.messages
+    assert "'flag.*' gets only events with exactly that name" in message
+
+
 def test_members_are_hashable_and_still_differ_by_their_tags(gossip_cluster):
     member = gossip_cluster["node1"].local_member()
 

@@ -12,7 +12,7 @@ from gossip.events import Gap, UserEvent
 lazy from agent.http.endpoint import Call
 lazy from gossip.serf.event_log.entries import Entry
 
-__all__ = ["LogReader"]
+__all__ = ["BATCH", "LogReader"]
 
 BATCH = 256
 """Entries read before other tasks may run."""
@@ -66,6 +66,10 @@ class LogReader:
                 yield entry
         self.cursor = self.cursor or self._log.end
         self.is_behind = len(batch) == BATCH
+
+    async def wait(self, seconds: float) -> bool:
+        """Wait until `read` may have something. Return False after `seconds`."""
+        return await self._late_tags.wait(self.cursor, seconds)
 
     def _next_batch(self) -> list[Entry] | None:
         """Return the next entries that may be wanted, or None if that needs another turn."""

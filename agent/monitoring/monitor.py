@@ -20,6 +20,7 @@ lazy from agent.monitoring.notifications.notifier import Notifier
 lazy from agent.monitoring.survey import Survey
 lazy from agent.tls.contexts import expiry_remarks
 lazy from agent.tls.etcd import EtcdCertificates
+lazy from agent.watches.consumers.consumer import Consumer
 lazy from agent.watches.watcher import Watches
 lazy from gossip.handlers.holdup import Holdup
 
@@ -41,7 +42,8 @@ class Monitor:
         https_addresses: where HTTPS is served; filled in by the HTTP server.
         https_warnings: why HTTPS is not served at some or all of its addresses.
         dns_addresses: where DNS is served; filled in by the DNS server.
-        watches: the configured watches; None until there is one.
+        watches: the configured watches; None until there is one, or a consumer.
+        need_watches: creates `watches` for a first consumer, unless the agent stops.
     """
 
     def __init__(self, agent: Agent) -> None:
@@ -58,6 +60,7 @@ class Monitor:
         self.https_warnings: list[str] = []
         self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
+        self.need_watches: Callable[[], None] = lambda: None
         self._notifier: Notifier | None = None
         self._server_maintenance = ServerMaintenance(agent)
 
@@ -97,6 +100,10 @@ class Monitor:
     def holdups(self) -> list[Holdup]:
         """Return the handlers that have held up their events for too long, the worst first."""
         return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
+
+    def overdue_consumers(self) -> list[Consumer]:
+        """See `Consumers.overdue`."""
+        return self.watches.consumers.overdue() if self.watches and self.watches.consumers else []
 
     def failed_deployments(self) -> list[str]:
         """See `Watches.failed_deployments`."""

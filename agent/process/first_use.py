@@ -27,6 +27,7 @@ _MAIN_JOB = (
     "gossip.delivery.event_names",
     "gossip.view.member_index",
     "agent.http.api.event_feed",
+    "agent.http.api.consumers",  # their other code comes with the first one, like that of handlers
     "agent.http.api.retained",  # ?dc=*&retain compares the datacenters through it
     "agent.http.filters.pacing",  # ?filter=
     "agent.forward.post",  # ?dc=, and a client's lookup of an ACL token

@@ -62,6 +62,7 @@ class EventFeed:
 
     Attributes:
         on_wanted: called when somebody begins to wait for withheld entries.
+        on_shown: gets each visible event just before it is logged, in the middle of an input.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class EventFeed:
         self._may_put_off = may_put_off
         self._has_late_tags = has_late_tags
         self.on_wanted: Callable[[], None] = lambda: None
+        self.on_shown: Callable[[UserEvent], None] | None = None
         self.hides = hides
         self.judges = judges
         self._on_hidden = on_hidden
@@ -116,6 +118,16 @@ class EventFeed:
     def logged(self) -> int:
         """The position after the newest entry, even if that is withheld."""
         return self._log.end
+
+    @property
+    def first(self) -> int:
+        """The position before the oldest entry that `read` still has."""
+        return self._log.first
+
+    @property
+    def end_position(self) -> int:
+        """The position of `end`."""
+        return self._until
 
     def cursor(self, position: int) -> str:
         """Return the cursor after this many entries."""
@@ -386,6 +398,8 @@ class EventFeed:
             logger.exception(text, Value(event.name))
             return Visibility.UNKNOWN
         if not reason:
+            if self.on_shown is not None:
+                self.on_shown(event)
             return Visibility.SHOWN
         self._hidden.append((event, reason))
         return Visibility.HIDDEN

@@ -96,6 +96,8 @@ class ReaderState(NamedTuple):
         catch_ups: the interrupted runs of a retained event.
         moves: how often the member had moved to another pool when this was saved.
         floors: hide the events that the handler has not inherited; see `inheritance`.
+        handled_after: a consumer of the agent's feed has handled all its events from here to `after`.
+        has_gap: such a consumer has yet to acknowledge a loss of unknown size.
     """
 
     after: str
@@ -115,6 +117,8 @@ class ReaderState(NamedTuple):
     catch_ups: int = 0
     moves: int = 0
     floors: "Floors" = ()
+    handled_after: str = ""
+    has_gap: bool = False
 
 
 _FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
@@ -204,6 +208,11 @@ class ProgressFile:
     def path(self) -> Path | None:
         """Its file, if it has one."""
         return self._path
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether it has a file, and the last write has not failed."""
+        return self._path is not None and not self._is_failing
 
     def save(self, state: ReaderState, within: float) -> None:
         """Set the state, and write it after at most `within` seconds."""
@@ -350,6 +359,18 @@ class ProgressFiles:
         for name in [name for name, file in self._files.items() if file not in wanted]:
             self._files.pop(name).delete()
 
+    async def remove(self, file: ProgressFile) -> None:
+        """Delete one file, and wait until that is on the disk, unless the disk is slow."""
+        self._files.pop(file.name).delete()
+        if (folder := self._folder) is not None:
+            removed = asyncio.Event()
+            folder.worker.submit(lambda: None, lambda _: removed.set())
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CLOSE_TIMEOUT):
+                    await removed.wait()
+            folder.syncs.request()
+            await folder.syncs.wait()
+
     def keep_stored(self) -> None:
         """Delete the files that would not outlast this process."""
         if self._path is None:
@@ -398,10 +419,9 @@ def _encode(state: ReaderState) -> bytes:
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
     if state.ran == state.latest:  # as it usually is; this leaves room for the high-water marks
         del fields["ran"]
-    if not state.moves:
-        del fields["moves"]
-    if not state.floors:
-        del fields["floors"]
+    for name in ("moves", "floors", "handled_after", "has_gap"):
+        if not fields[name]:
+            del fields[name]
     content = checked_line(first) + checked_line(fields)
     if len(content) > BLOCK and state.high_water_marks:
         return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
@@ -441,6 +461,8 @@ def _decode(content: bytes) -> ReaderState:
             catch_ups=int(more.get("catch_ups", 0)),
             moves=int(more.get("moves", 0)),
             floors=_floors(more.get("floors", ())),
+            handled_after=str(more.get("handled_after", "")),
+            has_gap=more.get("has_gap") is True,
         )
     except ValueError, TypeError, KeyError:
         return ReaderState(*values)

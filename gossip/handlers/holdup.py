@@ -24,11 +24,12 @@ class Holdup:
     Attributes:
         name: describes the handler, without secrets.
         cause: why the events wait.
-        is_reported: they have waited for `HOLD_LIMIT`.
+        is_reported: they have waited for `limit` seconds, by default `HOLD_LIMIT`.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, limit: float | None = None) -> None:
         self.name = name
+        self._limit = HOLD_LIMIT if limit is None else limit
         self.cause = BUSY
         self.is_reported = False
         self._loop = asyncio.get_running_loop()
@@ -44,10 +45,10 @@ class Holdup:
         """Note the loop's time at which the oldest unfinished event arrived."""
         self._since = since
         # Half, so that a handler that stays about a minute behind is not reported again and again.
-        if self.age < HOLD_LIMIT / 2:
+        if self.age < self._limit / 2:
             self._end_report()
         if not self.is_reported and self._timer is None:
-            self._timer = self._loop.call_at(since + HOLD_LIMIT, self._check, since)
+            self._timer = self._loop.call_at(since + self._limit, self._check, since)
 
     def release(self) -> None:
         """Note that nothing waits."""

@@ -30,9 +30,12 @@ STRICT = closed(document(ROUTES))
 CATEGORIES = sorted({path.split("/")[2] for path in STRICT["paths"]})
 
 
-async def checked(agent, template, query="", body=None, **names):
+async def checked(agent, template, query="", body=None, method=None, **names):
     """Send a request that has to succeed, and validate its response."""
-    [(method, operation)] = STRICT["paths"][template].items()
+    operations = STRICT["paths"][template]
+    if method is None:
+        [method] = operations
+    operation = operations[method]
     answer = await agent.ask(method.upper(), f"{template.format(**names)}?{query}", body=body)
     assert answer.status == 200, answer.body
     content = operation["responses"]["200"].get("content")

@@ -30,6 +30,7 @@ READS = (
     "/v1/agent/members",
     "/v1/agent/services",
     "/v1/agent/checks",
+    "/v1/event/consumers",
     "/v1/event/list",
     "/v1/event/retained",
 )

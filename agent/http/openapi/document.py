@@ -54,7 +54,8 @@ def document(routes: Iterable[Route]) -> Schema:
         for operation in OPERATIONS[route.path]:
             methods = paths.setdefault(route.path + operation.rest, {})
             for method in route.methods.allowed(strict=True):
-                methods[method.lower()] = {"tags": tags} | _operation(route, operation)
+                if operation.method in {"", method}:
+                    methods[method.lower()] = {"tags": tags} | _operation(route, operation)
     return {
         "openapi": "3.1.0",
         "info": {"title": "gossip-agent: events and membership", "version": VERSION},
@@ -83,6 +84,9 @@ def _operation(route: Route, operation: Operation) -> Schema:
     elif operation.request:
         content = _content({JSON: operation.request})
         described["requestBody"] = {"required": True, "content": content}
+    elif operation.text_body:
+        content = _content({"text/plain": TEXT})
+        described["requestBody"] = {"description": operation.text_body, "content": content}
     return described
 
 
@@ -115,7 +119,7 @@ def _responses(route: Route, operation: Operation) -> Schema:
     if operation.rest:
         responses["301"] = {"description": "The path has empty or dot segments."}
     errors = _ERRORS | _PAYLOAD_ERRORS if route.body else _ERRORS
-    if operation.request:
+    if operation.request or operation.text_body:
         errors = errors | _BODY_ERRORS
     for status, text in (errors | operation.errors).items():
         responses[status] = {"description": text, "content": _content({"text/plain": TEXT})}

@@ -74,6 +74,15 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Count": "The number of entries that expired before they were read. Null for the cursor "
         "of another agent, and for a lost or damaged log.",
     },
+    "Consumer": {
+        "Events": "The names of its events. Empty if it gets all.",
+        "Cursor": "Its position: none of its events up to here waits.",
+        "Backlog": "The entries that wait for an acknowledgement. A gap is one.",
+        "BacklogSince": "When the oldest of them arrived at this agent.",
+        "LastContact": "When a client last created it, read its feed or acknowledged. Null if none "
+        "has since the agent's start.",
+        "Persistent": "False with `-dev`, and while the agent cannot write its position.",
+    },
     "History": {
         "Node": "The observer.",
         "Since": "The response covers the time from `Since` to `Now`.",

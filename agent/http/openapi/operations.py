@@ -41,6 +41,8 @@ class Operation:
         partial_failure: the meaning of a 502 that has the same JSON as a success.
         request: the schema of the JSON body that the request must have.
         errors: the statuses that have a meaning of their own here.
+        method: selects the route, if several have the path.
+        text_body: the meaning of a body in plain text, which the request may have.
     """
 
     name: str
@@ -51,6 +53,8 @@ class Operation:
     partial_failure: str = ""
     request: Schema | None = None
     errors: dict[str, str] = field(default_factory=dict)
+    method: str = ""
+    text_body: str = ""
 
 
 def parameter(name: str, schema: Schema, description: str, place: str = "query") -> Schema:
@@ -71,6 +75,7 @@ WAIT = parameter(
 _WAN = parameter("wan", FLAG, "Use the WAN pool.")
 _EVENT = _in_path("name", "The event's name.")
 _NODE = _in_path("node", "The member's name.")
+_CONSUMER = _in_path("consumer", "The consumer's name.")
 _NAME = parameter("name", TEXT, "Only events of this name.")
 _DETAILED = parameter("detailed", FLAG, "Return entries of the feed.")
 _LOCAL = parameter(
@@ -157,11 +162,37 @@ OPERATIONS: dict[str, list[Operation]] = {
             (
                 _NAME,
                 parameter("after", TEXT, "A cursor, `oldest` or `now`."),
+                parameter("consumer", TEXT, "Instead of both: what waits for this consumer."),
                 parameter("limit", COUNT | {"minimum": 1}, "The most entries on a page."),
                 parameter("listable", BOOLEAN, "Omit large events, as the list does."),
                 WAIT,
             ),
             {JSON: ref("FeedPage")},
+        )
+    ],
+    "/v1/event/consumer/": [
+        Operation(
+            "createConsumer",
+            (_CONSUMER, parameter("name", TEXTS, "Only events of these names.")),
+            {JSON: ref("Consumer")},
+            rest="{consumer}",
+            errors={"409": "The agent has as many consumers and event handlers as it allows."},
+            method="PUT",
+        ),
+        Operation("deleteConsumer", (_CONSUMER,), rest="{consumer}", method="DELETE"),
+    ],
+    "/v1/event/consumers": [Operation("listConsumers", (), {JSON: array(ref("Consumer"))})],
+    "/v1/event/ack/": [
+        Operation(
+            "acknowledge",
+            (
+                _CONSUMER,
+                parameter("cursor", TEXT, "The cursor of an entry or a page.") | {"required": True},
+                parameter("failed", FLAG, "The event at that cursor has failed."),
+            ),
+            rest="{consumer}",
+            errors={"409": "The agent's log does not have the cursor. Read the feed again."},
+            text_body="With `failed`: the reason.",
         )
     ],
     "/v1/event/receipts/": [

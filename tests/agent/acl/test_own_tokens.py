@@ -41,7 +41,7 @@ FILTERED = {
     "/v1/agent/changes", "/v1/agent/checks", "/v1/agent/members", "/v1/agent/members/",
     "/v1/agent/members/stream", "/v1/agent/services", "/v1/agent/stream", "/v1/coordinate/nodes",
     "/v1/event/feed", "/v1/event/list", "/v1/event/stream", "/v1/internal/rollout/plan/",
-    "/v1/event/retained", "/v1/agent/targets",
+    "/v1/event/retained", "/v1/agent/targets", "/v1/event/consumers",
 }  # fmt: skip
 """Routes that omit what a token may not read, instead of refusing it."""
 

@@ -113,6 +113,18 @@ CASES = [
         for path in ("list", "list?detailed", "feed", "retained")
     ),
     *(Case(f"PUT event/aside/{action}", "event:write") for action in ("adopt", "discard")),
+    Case("GET event/consumers", "event:read", "shop"),
+    Case("GET event/feed?consumer=shop", "event:read"),
+    *(
+        Case(request, "agent:write event:read")
+        for request in (
+            "PUT event/consumer/new?name=deploy",
+            "PUT event/consumer/new",
+            "PUT event/consumer/shop?name=other",
+            "PUT event/ack/shop?cursor=CURSOR",
+            "DELETE event/consumer/shop",
+        )
+    ),
     Case("DELETE event/retained/other", "event:write"),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),
@@ -234,6 +246,9 @@ async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
         await eventually(lambda: lead.store.catalog.service_checks("web"))
         method, path = parts(case)
         path = path.replace("SESSION", (await put("session/create", {})).json["ID"])
+        if "consumer" in path or "/ack/" in path:
+            consumer = await put("event/consumer/shop", {}, "&name=deploy")
+            path = path.replace("CURSOR", consumer.json["Cursor"])
         body = None if case.body is None else json.dumps(case.body).encode()
 
         for token, policies, permitted in expectations(case):

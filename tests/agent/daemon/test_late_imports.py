@@ -73,6 +73,14 @@ REQUESTS = [
     (200, "GET", "/v1/event/feed?name=plain"),
     (200, "GET", "/v1/event/feed?after=now&wait=10ms"),
     (400, "GET", "/v1/event/feed?after=nonsense"),
+    (404, "GET", "/v1/event/feed?consumer=shop"),
+    (200, "PUT", "/v1/event/consumer/shop?name=drop"),
+    (400, "PUT", "/v1/event/consumer/shop?nmae=drop"),
+    (400, "PUT", "/v1/event/consumer/a%20b"),
+    (200, "GET", "/v1/event/feed?consumer=shop&wait=10ms"),
+    (400, "PUT", "/v1/event/ack/shop?cursor=nonsense"),
+    (200, "GET", "/v1/event/consumers"),
+    (200, "DELETE", "/v1/event/consumer/shop"),
     (404, "GET", "/v1/event/lsit"),
     (500, "PUT", "/v1/agent/join/localhost:1"),
 ]
@@ -137,6 +145,27 @@ def test_the_main_job_imports_nothing(tmp_path, role, loop):
     assert answers == REQUESTS
     assert [line[5:] for line in lines if line.startswith("user ")] == [*FIRED, "received"]
     assert status == 0
+
+
+def test_a_stored_consumer_works_although_imports_fail(tmp_path):
+    switch = tmp_path / "switch"
+    options = {"before": NO_IMPORTS.format(switch=str(switch)), "code": COMMAND}
+    with started(*client(tmp_path), **options) as web:
+        web.until("Log data")
+        web.get("/v1/event/consumer/shop", "PUT")
+        web.end(signal.SIGKILL)
+    with started(*client(tmp_path), **options) as web:
+        web.until("Log data")
+        switch.touch()
+
+        web.get("/v1/event/consumer/shop", "PUT")
+        web.get("/v1/event/fire/drop", "PUT")
+        (entry,) = json.loads(web.get("/v1/event/feed?consumer=shop")[1])["Entries"]
+        web.get(f"/v1/event/ack/shop?cursor={entry['Cursor']}&failed", "PUT", b"no")
+        (listed,) = json.loads(web.get("/v1/event/consumers")[1])
+        status, _, imports = web.end(signal.SIGTERM)
+
+    assert (listed["Backlog"], imports, status) == (0, "", 0)
 
 
 def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path):

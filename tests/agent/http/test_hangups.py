@@ -123,6 +123,12 @@ def after(world, request, body=None):
     return build
 
 
+def consumer(machines):
+    """An event waits for a consumer. Its cursor fills a target's gap."""
+    after(after(alone, f"PUT event/consumer/{WORD}"), f"PUT event/fire/{WORD}")(machines)
+    return machines.get("a", f"/v1/event/feed?consumer={WORD}")["Cursor"]
+
+
 service = after(site, "PUT agent/service/register", SERVICE)
 session = after(site, "PUT session/create", {"Name": WORD, "TTL": "10s"})
 node = after(site, "PUT catalog/register", NODE)
@@ -163,6 +169,12 @@ WRITES = [
     ),
     Write("PUT event/aside/adopt", moved, "a logs retained event adopted", token=CI.secret),
     Write("PUT event/aside/discard", moved, "a logs retained event discarded", token=CI.secret),
+    Write(f"PUT event/consumer/{WORD}", alone, "a stores events/consumers/"),
+    Write(f"DELETE event/consumer/{WORD}", consumer, "a stores events/consumers/"),
+    Write(f"PUT event/ack/{WORD}?cursor={{}}", consumer, "a answers /v1/event/consumers"),
+    Write(
+        f"PUT event/ack/{WORD}?cursor={{}}&failed", consumer, "a logs a consumer has failed", b"no"
+    ),
     step("start", pair, "b answers /v1/agent/history"),
     step("send", rollout, "b ran"),
     step("stop", rollout, "a logs rollout step taken step=stop"),

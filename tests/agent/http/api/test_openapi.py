@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 from uuid import UUID
 
 import pytest
@@ -50,6 +51,13 @@ def test_the_plugin_of_schemathesis_is_not_loaded(pytestconfig):
 async def test_ordinary_requests_get_described_responses(agent):
     """Generated requests seldom name a member or an event that exists."""
     retried = f"id={UUID(int=1)}&receipts&member=two&member=gone&member=nobody"
+    consumer = partial(checked, agent, "/v1/event/consumer/{consumer}", consumer="shop")
+    await consumer("name=drop", method="put")
+    await checked(agent, FIRE, name="drop")
+    assert (await checked(agent, "/v1/event/consumers"))[0]["BacklogSince"]
+    cursor = (await checked(agent, "/v1/event/feed", "consumer=shop"))["Cursor"]
+    await checked(agent, "/v1/event/ack/{consumer}", f"cursor={cursor}", consumer="shop")
+    await consumer(method="delete")
     for query in ("retain&member=two", "retain", retried, retried, "dc=*&receipts", "serf"):
         await checked(agent, FIRE, query, name="deploy")
     assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]

@@ -1,9 +1,10 @@
-"""Runs the guide's monitor and the example consumer beside a real agent."""
+"""Runs the guide's monitor and the example consumers beside a real agent."""
 
 import asyncio
 import signal
 import sys
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 
@@ -14,6 +15,7 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.agents import running
 from tests.support.pages import ROOT, blocks, section
+from tests.support.prerequisites import require_program
 
 pytestmark = pytest.mark.slow
 
@@ -27,8 +29,8 @@ async def running_agent(folder, http_port, gossip_port, *flags):
     command += [f"-http-port={http_port}", f"-serf-lan-port={gossip_port}"]
     command += ["-dns-port=0", "-server-port=0", "-serf-wan-port=0"]
 
-    async def call(method, path):
-        return (await request(("127.0.0.1", http_port), method, path)).json()
+    async def call(method, path, body=b""):
+        return (await request(("127.0.0.1", http_port), method, path, body)).json()
 
     async with Process("agent", command, log=folder / "agent.log") as agent:
         await eventually(lambda: call("GET", "/v1/catalog/nodes"), within=20, what=agent.tail)
@@ -88,11 +90,51 @@ async def test_with_the_same_evidence_the_library_says_what_the_command_prints()
         assert text in await explained(one.port, "two")
 
 
-async def test_the_consumer_reports_a_loss_only_if_it_has_not_read_the_events(tmp_path):
+@pytest.mark.parametrize(
+    ("program", "example"),
+    [(sys.executable, "consume.py"), ("node", "consume.mjs")],
+    ids=["python", "node"],
+)
+@pytest.mark.system
+async def test_the_example_consumer_acknowledges_and_resumes(tmp_path, ports, program, example):
+    require_program(program)
+    http, gossip = ports.take(), ports.take()
+    text = (ROOT / "docs/examples/events" / example).read_text()
+    (tmp_path / example).write_text(text.replace("8500", str(http)))
+    log = tmp_path / "consumer.log"
+    consumer = partial(Process, "consumer", [program, str(tmp_path / example)], log=log)
+    agent = partial(running_agent, tmp_path, http, gossip, "-event-log-size=2048")
+
+    async def deploy(payload):
+        fired = await call("PUT", "/v1/event/fire/deploy?receipts=handled", payload)
+        return fired["Receipts"]["Members"]["node1"]
+
+    async with consumer() as first:
+        await eventually(lambda: "cannot reach" in log.read_text(), within=20, what=first.tail)
+        async with agent() as call:
+            await eventually(lambda: call("GET", "/v1/event/consumers"), within=20, what=first.tail)
+            assert (await deploy(b"v1"))["State"] == "handled"
+            assert (await deploy(b""))["Stderr"] == "the version is missing"
+            await first.kill()
+            for name in ["deploy", *["other"] * 12]:  # more than the log holds
+                await call("PUT", f"/v1/event/fire/{name}")
+            await call("PUT", "/v1/event/fire/deploy", b"v2")
+            async with consumer():
+                assert (await deploy(b"v3"))["State"] == "handled"
+
+    assert [line for line in log.read_text().splitlines() if "cannot reach" not in line] == [
+        "deploy v1",
+        "events were lost, and a deploy may be among them",
+        "deploy v2",
+        "deploy v3",
+    ]
+
+
+async def test_the_reader_of_0_9_9_reports_a_loss_only_if_it_has_not_read_the_events(tmp_path):
     saved, log = tmp_path / "cursor", tmp_path / "consumer.log"
     with Ports() as ports:
         http = ports.take()
-        program = (ROOT / "docs/examples/events/consume.py").read_text()
+        program = (ROOT / "tests/data/consume-0.9.9.txt").read_text()
         program = program.replace("8500", str(http)).replace("wait=1m", "wait=50ms")
         command = [sys.executable, "-c", f"import os; os.chdir({str(tmp_path)!r})\n{program}"]
         async with running_agent(tmp_path, http, ports.take(), "-event-log-size=2048") as call:

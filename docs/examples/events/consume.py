@@ -1,36 +1,52 @@
-"""Reads every `deploy` event from an agent's feed, with only the standard library.
+"""Handles every `deploy` event as the agent's consumer `shop`, with only the standard library.
 
-The file `cursor` holds the position, so a restart of this program or of the agent loses nothing.
-Each entry is handled at least once: after a kill between the work and the save, its page comes again.
+The agent keeps the position, so a restart of this program or of the agent loses nothing. An event
+comes again until it is acknowledged, so `handle` must be safe to repeat.
 """
 
 import base64
 import json
-import pathlib
 import time
 import urllib.error
 import urllib.request
 
-saved = pathlib.Path("cursor")
-cursor = saved.read_text() if saved.exists() else "oldest"
+
+def handle(payload: str) -> None:
+    """Do the work. An exception becomes the reason in the event's receipt."""
+    if not payload:
+        raise ValueError("the version is missing")
+    print("deploy", payload, flush=True)
+
+
+def ask(method: str, path: str, body: bytes | None = None) -> bytes:
+    """Send a request to this machine's agent. Add the header X-Consul-Token if it needs one."""
+    request = urllib.request.Request(f"http://127.0.0.1:8500/v1/event/{path}", body, method=method)
+    with urllib.request.urlopen(request, timeout=90) as answer:  # noqa: S310 - the URL is above
+        return bytes(answer.read())
+
+
+def consume() -> None:
+    """Handle and acknowledge each entry, until a request fails."""
+    ask("PUT", "consumer/shop?name=deploy")  # an existing consumer keeps its position
+    while True:
+        for entry in json.loads(ask("GET", "feed?consumer=shop&wait=1m"))["Entries"]:
+            ack = f"ack/shop?cursor={entry['Cursor']}"
+            try:
+                if entry["Kind"] == "event":
+                    handle(base64.b64decode(entry["Payload"] or "").decode())
+                else:
+                    print("events were lost, and a deploy may be among them", flush=True)
+            except Exception as error:  # noqa: BLE001 - the sender learns of any failure
+                ask("PUT", f"{ack}&failed", str(error).encode())
+            else:
+                ask("PUT", ack)
+
+
 while True:
-    url = f"http://127.0.0.1:8500/v1/event/feed?name=deploy&after={cursor}&wait=1m"
     try:
-        with urllib.request.urlopen(url, timeout=90) as answer:
-            page = json.load(answer)
+        consume()
+    except urllib.error.HTTPError as refusal:
+        print("the agent refuses:", refusal.read().decode(), flush=True)
     except OSError as error:  # the agent may be restarting
-        if isinstance(error, urllib.error.HTTPError) and error.code == 403:
-            print("the agent wants a token: send one in the header X-Consul-Token", flush=True)
-        print("cannot read the feed:", error, flush=True)
-        time.sleep(1)
-        continue
-    for entry in page["Entries"]:
-        if entry["Kind"] == "event":
-            print("deploy", base64.b64decode(entry["Payload"] or ""), flush=True)
-        else:
-            print("events were lost, and a deploy may be among them:", entry, flush=True)
-    # Also after an empty page: its cursor has passed the events with other names. From an older
-    # cursor, their expiry would look like a loss.
-    cursor = page["Cursor"]
-    pathlib.Path("cursor.new").write_text(cursor)
-    pathlib.Path("cursor.new").replace(saved)
+        print("cannot reach the agent:", error, flush=True)
+    time.sleep(1)

@@ -2,11 +2,8 @@
 
 import shlex
 
-from tests import ROOT
 from tests.docs.howtos import ONE, HowTo
 from tests.support.pages import blocks, page, section
-
-CONSUMER = ROOT / "docs" / "examples" / "events" / "consume.py"
 
 FIRE = """\
 curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy    # the body is the payload
@@ -121,6 +118,23 @@ def reading_the_feed() -> str:
         + f"cursor=$({first.strip()} | grep Cursor | tail -1 | cut -d'\"' -f4)\n"
         + "gossip event greeting again\n"
         + expect(r"(?s)\A(?!.*aGk=).*YWdhaW4=", second.replace("CURSOR", "'$cursor'"))
+    )
+
+
+def consuming() -> str:
+    """The guide's consumer, whose event is running until the acknowledgement."""
+    create, acknowledge, remove = events_guide("Acknowledge events")
+    *setup, read = create.splitlines()
+    listing, delete = remove.splitlines()
+    return (
+        "".join(f"{line}\n" for line in setup)
+        + expect('"Payload": "Y2FydA=="', read)
+        + expect("running", "! gossip receipts drop")
+        + f"cursor=$({read} | grep Cursor | tail -1 | cut -d'\"' -f4)\n"
+        + acknowledge.replace("CURSOR", "'$cursor'")
+        + expect("handled", "gossip receipts drop")
+        + expect('"Backlog": 0', listing)
+        + f"{delete}\n"
     )
 
 
@@ -260,16 +274,7 @@ HOW_TOS = [
         after='test -n "$index"\n',
     ),
     HowTo("", "Handlers", script=HANDLER, shows={"cat deployed": "deploy v2"}),
-    HowTo(
-        "",
-        "consume.py",
-        script=f"python {shlex.quote(str(CONSUMER))}\n",
-        before=ONE + "gossip event deploy v1\n",
-        follows=True,
-        after="gossip event deploy v2\nbefore_long 30 grep -q v2 followed-0\n"
-        "before_long 30 test -s cursor\ncat followed-0\n",
-        shows={"cat followed-0": r"deploy b'v1'\ndeploy b'v2'"},
-    ),
+    HowTo("", "The guide to consumers", script=consuming(), before=ONE),
     HowTo(
         "",
         "Deploy to one member, and roll back",

@@ -17,6 +17,7 @@ lazy from collections.abc import Awaitable, Callable, Sequence
 from simulations.bench.comparison import print_report
 from simulations.bench.features import (
     acl,
+    consumers,
     datacenters,
     etcd,
     events,
@@ -64,6 +65,7 @@ SUBJECTS = {
     "etcd": Subject(etcd.measure, (CONSUL, RELEASE), etcd.UNLIKE),
     "dc": Subject(datacenters.measure, (CONSUL, RELEASE), datacenters.UNLIKE),
     "events": Subject(events.measure, (CONSUL, RELEASE)),
+    "consumers": Subject(consumers.measure),
     "members": Subject(members.measure),
     "sync": Subject(library.measure_sync),
     "workers": Subject(library.measure_workers),

@@ -1,5 +1,7 @@
 """Every kind of reader on a real agent, and the judge of what they got."""
 
+import sys
+
 import pytest
 
 from tests.agent.restarts.readers.record import Closed, Got, Kind, Loss, Record, Session
@@ -18,6 +20,29 @@ async def test_e18_e19_e20_e21_readers_get_what_the_log_has(tmp_path, seed, over
 
     assert wrong == []
     assert (record.capacity < record.fired) == overruns
+
+
+ONE_TOO_MANY = """
+import sys
+from agent.cli import main
+from agent.watches.consumers.consumer import Consumer
+
+acknowledge = Consumer.acknowledge
+Consumer.acknowledge = lambda self, position, reason: acknowledge(
+    self, position + (len(self.read(position, 2)) == 2), None
+)
+sys.exit(main(sys.argv[1:]))
+"""
+"""An agent whose acknowledgements also cover the next entry, unless that is the last."""
+
+
+async def test_a_planted_bug_in_acknowledgements_is_found(tmp_path):
+    _, wrong = await disturb_readers(
+        1, tmp_path, seed=1, program=(sys.executable, "-c", ONE_TOO_MANY)
+    )
+
+    assert wrong
+    assert all(line.startswith("lost: consumer of") for line in wrong), wrong
 
 
 def broken_rules(*seen, kind=Kind.STREAM, name="", began=(2, 2), log=range(15, 20)):
@@ -67,6 +92,12 @@ def test_e20_a_gap_over_events_that_the_log_had_is_found():
     assert broken_rules(2, Loss(12, 20), 18, name="deploy") == ["false gap"]
     assert broken_rules(2, Loss(1, 8)) == ["false gap"]
     assert broken_rules(2, Loss(None, 8), 3) == ["uncounted", "false gap"]
+
+
+def test_a_gap_for_events_of_other_names_is_found_at_a_consumer():
+    assert broken_rules(2, Loss(1, 20), 4, name="deploy") == []
+    assert broken_rules(2, Loss(1, 20), 4, name="deploy", kind=Kind.CONSUMER) == ["foreign gap"]
+    assert broken_rules(2, Loss(1, 20), 6, name="deploy", kind=Kind.CONSUMER) == []
 
 
 def test_e20_a_needless_end_is_found():

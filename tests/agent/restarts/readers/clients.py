@@ -5,6 +5,7 @@ import asyncio
 import base64
 import contextlib
 import json
+import random
 import re
 import signal
 import socket
@@ -163,6 +164,56 @@ class _Feed(Reader):
             await self._pace()
 
 
+class _Consumer(Reader):
+    """Acknowledges all of a page, a part, or nothing. Only what it acknowledges counts as got.
+
+    It repeats an acknowledgement until it has an answer. So the judge can hold it to the rules of
+    the other readers: an entry that was not acknowledged and never comes again is lost, and one
+    that comes after its acknowledgement has come twice.
+    """
+
+    kind = Kind.CONSUMER
+
+    def __init__(self, target: Target, record: Record, name: str) -> None:
+        super().__init__(target, record, name)
+        self._dice = random.Random(name)
+        self._consumers: list[str] = []  # the last one is in use
+        self._created = 0
+        self._unanswered: list[dict[str, Any]] = []
+
+    async def _read(self) -> None:
+        call = self._target.agent.call
+        if self._session is None:
+            await self._create()
+        consumer = self._consumers[-1]
+        while True:
+            if not self._unanswered:
+                page = (await call("GET", f"/v1/event/feed?consumer={consumer}&wait=5s")).json()
+                await self._pace()
+                size = len(page["Entries"])
+                count = self._dice.choice((0, self._dice.randint(0, size), size, size))
+                self._unanswered = page["Entries"][:count]
+            if self._unanswered:
+                target = f"/v1/event/ack/{consumer}?cursor={self._unanswered[-1]['Cursor']}"
+                await call("PUT", target + self._dice.choice(("", "", "&failed")))
+                for entry in self._unanswered:
+                    self._note_entry(entry)
+                self._unanswered = []
+
+    async def _create(self) -> None:
+        """Each session has a new name, because an abandoned request may still reach the agent."""
+        call = self._target.agent.call
+        self._unanswered = []
+        while self._consumers:
+            await call("DELETE", f"/v1/event/consumer/{self._consumers[-1]}")
+            self._consumers.pop()
+        self._created += 1
+        self._consumers.append(f"{self.name or 'all'}-{self._created}")
+        earliest = self._record.logged
+        await call("PUT", f"/v1/event/consumer/{self._consumers[-1]}?{urlencode(self._filter)}")
+        self._begin(earliest)
+
+
 class _Stream(Reader):
     kind = Kind.STREAM
 
@@ -269,4 +320,4 @@ class _Follow(Reader):
             self._note(Loss(int(count[1]) if count else None, self._record.fired))
 
 
-READERS: tuple[type[Reader], ...] = (_Feed, _Stream, _Follow, _Rpc)
+READERS: tuple[type[Reader], ...] = (_Feed, _Stream, _Follow, _Rpc, _Consumer)

@@ -17,6 +17,7 @@ class Kind(enum.StrEnum):
     STREAM = "stream"
     FOLLOW = "follow"
     RPC = "rpc"
+    CONSUMER = "consumer"
 
 
 @dataclass(frozen=True)
@@ -46,6 +47,7 @@ class Session:
     """What one reader got since it began. Only a session of Serf's RPC ends with its connection.
 
     A reader can begin during a burst, so its first event is known only within bounds.
+    A consumer has `seen` only what it has acknowledged, since all else must come again.
 
     Attributes:
         name: the only name that it asked for, or empty for all.
@@ -68,12 +70,14 @@ class Record:
         capacity: the log always has room for this many events.
         names: the name of each event, noted before it is fired.
         logs: the numbers in the log's file, after each burst.
+        kinds: those that take part.
     """
 
     capacity: int
     names: list[str] = field(default_factory=list)
     logs: list[list[int]] = field(default_factory=list)
     sessions: list[Session] = field(default_factory=list)
+    kinds: tuple[Kind, ...] = tuple(Kind)
 
     @property
     def fired(self) -> int:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 import random
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Sequence
 lazy from pathlib import Path
 
 from gossip.wire.address import join_host_port
@@ -15,7 +15,7 @@ from simulations.local.wait import eventually
 from simulations.peers.rpc import SerfRpc
 from tests.agent.restarts.feed import WITHIN, program_of
 from tests.agent.restarts.readers.clients import NUMBER, READERS, Target
-from tests.agent.restarts.readers.record import Record
+from tests.agent.restarts.readers.record import Kind, Record
 from tests.agent.restarts.readers.rules import judge
 lazy from tests.agent.restarts.readers.clients import Reader
 
@@ -40,20 +40,25 @@ async def disturb_readers(
     *,
     seed: int,
     release: str | None = None,
+    program: Sequence[str] = (),
     progress: Callable[[str], object] = lambda _: None,
 ) -> tuple[Record, list[str]]:
     """Fire a burst per cycle. Return the record and the violations.
 
     Every five cycles have each kind of round and each size of burst. `seed` fixes all choices, but
-    not the timing of the processes. `folder` must be empty.
+    not the timing of the processes. `folder` must be empty. `program` replaces the ``gossip``
+    command, as for a planted bug. A `release` gets no consumers, since it may have none.
     """
     dice, wrong = random.Random(seed), []
     log_size = dice.choice((LOG_SIZE, LOG_SIZE, LOG_SIZE, *SMALL_LOG_SIZES))
     payload_size = dice.choice((20, 400, 400))
     progress(f"a log of {log_size} bytes, payloads of {payload_size}")
     record = Record(capacity=log_size // (payload_size + OVERHEAD))
+    if release is not None:
+        record.kinds = tuple(kind for kind in Kind if kind is not Kind.CONSUMER)
     async with contextlib.AsyncExitStack() as stack:
-        target, peer = await _start(folder, stack, program_of(release, folder), log_size)
+        command = tuple(program) or program_of(release, folder)
+        target, peer = await _start(folder, stack, command, log_size)
         trial = _Trial(target, peer, record, dice, payload_size)
         for reader in trial.readers:
             stack.push_async_callback(reader.close)
@@ -109,7 +114,8 @@ class _Trial:
         self._record = record
         self._dice = dice
         self._payload_size = payload_size
-        self.readers = [kind(target, record, name) for kind in READERS for name in ("", WANTED)]
+        classes = [one for one in READERS if one.kind in record.kinds]
+        self.readers = [one(target, record, name) for one in classes for name in ("", WANTED)]
 
     async def play(self, kind: str, size: int) -> None:
         """Fire a burst in two parts, and wait until the log has it. Readers may stay behind."""

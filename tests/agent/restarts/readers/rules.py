@@ -17,7 +17,7 @@ def judge(record: Record) -> list[str]:
             first.setdefault(rule, text)
         who = f"{session.kind} of {session.name or 'all'} from {session.latest}"
         wrong += [f"{rule}: {who} {text}" for rule, text in first.items()]
-    for kind in Kind:
+    for kind in record.kinds:
         seen = (one for session in record.sessions if session.kind is kind for one in session.seen)
         if not any(isinstance(one, Got) for one in seen):
             wrong.append(f"evidence: no {kind} got an event")
@@ -56,10 +56,20 @@ def _session(record: Record, session: Session) -> Iterator[tuple[str, str]]:
             case Got(number):
                 skipped = [n for n in range(high, number) if _wants(record, session, n)]
                 yield from _losses(record, losses, skipped, range(low, number))
+                yield from _own_losses(record, session, losses, range(low, number))
                 got.add(number)
                 losses = []
                 low = high = number + 1
     yield from _losses(record, losses, [], range(low, record.fired))
+
+
+def _own_losses(
+    record: Record, session: Session, losses: list[Loss], between: range
+) -> Iterator[tuple[str, str]]:
+    """The agent knows a consumer's names, so the expiry of other events is no loss to it."""
+    is_own = any(_wants(record, session, number) for number in between)
+    if session.kind is Kind.CONSUMER and losses and not is_own:
+        yield "foreign gap", f"was told of a gap before event {between.stop}, but lost nothing"
 
 
 def _wants(record: Record, session: Session, number: int) -> bool:

@@ -33,7 +33,7 @@ from gossip.errors import GossipError
 from gossip.events import Gap, UserEvent
 from gossip.handlers.cursors import ReaderState
 from gossip.handlers.event_reader import SKIP_DELAY, warn_missed
-from gossip.handlers.holdup import Holdup
+from gossip.handlers.holdup import NOT_ADMITTED, Holdup
 from gossip.handlers.outcomes import (
     FILTERED,
     FORGOTTEN,
@@ -67,6 +67,7 @@ BACKLOG_LIMIT = 300.0
 """Seconds that an entry may wait before log and overview name its consumer."""
 MAX_CURRENT = 64
 """Names that have a current run. The events of further names wait like those of a busy handler."""
+_NOT_ACKNOWLEDGED = "it has not acknowledged it"
 _POSITION = attrgetter("position")
 _OUR_REASONS = (*NO_RUN, INTERRUPTED, FORGOTTEN.stderr)
 """The journal gives a meaning to a reason that begins like one of these."""
@@ -113,7 +114,7 @@ class Consumer:
         self.begins_after = first
         self.options = HandlerOptions(f"consumer {name}", names, fingerprints=(name,))
         self.holdup = Holdup(self.options.description, BACKLOG_LIMIT)
-        self.holdup.cause = "it has not acknowledged them"
+        self.holdup.cause = _NOT_ACKNOWLEDGED
         self.last_contact: float | None = None
         self._feed = feed
         self._journal = journal
@@ -130,6 +131,7 @@ class Consumer:
         self._handled_after = first
         self._expects_repeats = False  # the log has lost entries, which peers may supply again
         self._readers: Waiters[None] = Waiters()
+        self._is_held = False
         self._is_closed = False
         if file.state is not None:
             self._resume(file.state)
@@ -154,6 +156,17 @@ class Consumer:
             if position < feed.first:
                 self.lose(feed.first - position, feed.first)
         self._record.forget(self._handled_after)
+
+    def hold(self) -> None:
+        """Show no entry until `release`, except a gap, which an empty page's cursor would pass."""
+        self._is_held = True
+        self.holdup.cause = NOT_ADMITTED
+
+    def release(self) -> None:
+        """Undo `hold`."""
+        self._is_held = False
+        self.holdup.cause = _NOT_ACKNOWLEDGED
+        self._readers.wake(None)
 
     def close(self) -> None:
         """End the waits of its readers. The waiting events stay for the next start."""
@@ -184,12 +197,19 @@ class Consumer:
         found: list[Entry] = []
         if self._loss is not None and self._loss.until > after:
             found.append(Gap(self._loss.count or 0, cursor=self._feed.cursor(self._loss.until)))
+        if self._is_held:
+            return found
         start = bisect_right(self._waiting, after, key=_POSITION)
         return found + [one.entry for one in islice(self._waiting, start, start + limit)]
 
     async def wait(self, seconds: float) -> bool:
         """Wait until an entry waits, or the consumer is closed. Return False after `seconds`."""
-        return await self._readers.until(None, lambda: self._is_closed or self.backlog > 0, seconds)
+
+        def has_news() -> bool:
+            is_readable = bool(self._waiting) and not self._is_held
+            return is_readable or self._loss is not None or self._is_closed
+
+        return await self._readers.until(None, has_news, seconds)
 
     def acknowledge(self, position: int, reason: str | None) -> bool:
         """End the entries up to a position. With a `reason`, the one at that position has failed.

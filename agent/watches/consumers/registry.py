@@ -11,9 +11,10 @@ import json
 import logging
 import re
 from collections import deque
+from functools import partial
 from hashlib import blake2b
 lazy import asyncio
-lazy from collections.abc import Iterator, Sequence
+lazy from collections.abc import Awaitable, Callable, Iterator, Sequence
 lazy from pathlib import Path
 
 from agent.model.definitions import MAX_WATCHES
@@ -96,8 +97,11 @@ class Consumers:
             self._files = ProgressFiles(None)  # a clone has failed to set its original's aside
         await self._files.open()
 
-    async def resume(self) -> None:
-        """Restore the stored consumers, and find their waiting events in the log."""
+    async def resume(self, wait_for_admission: Callable[[], Awaitable[None]] | None) -> None:
+        """Restore the stored consumers, and find their waiting events in the log.
+
+        Like handlers, they get those only once this agent is known to be no clone.
+        """
         for file in self.files:
             if (saved := file.state) and saved.fingerprints and saved.names:
                 self._add(saved.fingerprints[0], saved.names, file, self._start)
@@ -106,6 +110,12 @@ class Consumers:
                 log.warning(text, file.name)
         if self._by_name:
             await self._follow_log().catch_up()
+        held = [consumer for consumer in self if consumer.backlog or not self.is_ready]
+        if held and wait_for_admission is not None:
+            for consumer in held:
+                consumer.hold()
+            release = partial(_release, held, wait_for_admission)
+            self._tasks.keep("the admission of consumers", release)
 
     async def close(self) -> None:
         """Store the positions, and end the waits of readers. Idempotent."""
@@ -190,6 +200,12 @@ class Consumers:
             self._intake.close()
             self._task.cancel()
             self._intake = None
+
+
+async def _release(held: Sequence[Consumer], wait: Callable[[], Awaitable[None]]) -> None:
+    await wait()
+    for consumer in held:
+        consumer.release()
 
 
 def _check_names(name: str, names: tuple[str, ...]) -> None:

@@ -65,7 +65,7 @@ SUBJECTS = {
     "etcd": Subject(etcd.measure, (CONSUL, RELEASE), etcd.UNLIKE),
     "dc": Subject(datacenters.measure, (CONSUL, RELEASE), datacenters.UNLIKE),
     "events": Subject(events.measure, (CONSUL, RELEASE)),
-    "consumers": Subject(consumers.measure),
+    "consumers": Subject(consumers.measure, (AGENT,)),  # so that both sizes take turns
     "members": Subject(members.measure),
     "sync": Subject(library.measure_sync),
     "workers": Subject(library.measure_workers),

@@ -474,11 +474,31 @@ def test_a_reload_keeps_consumers_and_no_handler_inherits_their_events(created, 
         shop.ask("PUT", "agent/reload")
         machines.wait(2)
     restart(machines, event_handlers=())
-    restart(machines, event_handlers=("user:drop=./new",))
+    restart(machines, event_handlers=("user:drop=echo new",))
     machines.wait(2)
 
     assert (shop.waiting(), machines.ran["a"]) == (["one"], [])
     assert receipt(shop, "one") == "running"
+
+
+def test_an_heir_gets_the_events_of_the_removed_handler_and_none_of_a_consumer(
+    machines, shop, monkeypatch
+):
+    async def slow(*_, **arguments):
+        await machines.handle(**arguments)
+        return await asyncio.sleep(3, 0)
+
+    monkeypatch.setattr("agent.watches.script.run_program", slow)
+    machines.start("a", event_handlers=("user:drop=true old",))
+    shop.create("")
+    fire(shop, "tick", name="tick")
+    fire(shop, "one", "two")
+    machines.fleet.own_settings["a"]["event_handlers"] = ("user=echo new",)
+    shop.ask("PUT", "agent/reload")
+    machines.wait(20)
+
+    assert machines.ran["a"] == ["one", "two"]
+    assert shop.waiting() == ["tick", "one", "two"]
 
 
 def test_a_consumer_inherits_nothing_from_a_removed_handler(machines, shop, monkeypatch):
@@ -530,6 +550,26 @@ def test_a_clone_sets_the_consumers_aside(created, machines, shop):
 
     assert machines.get("b", "/v1/event/consumers") == []
     assert (machines.data_dir("b") / "events" / "consumers.aside-1").is_dir()
+
+
+def test_a_refused_clone_holds_the_backlog_until_the_original_is_gone(machines, shop):
+    machines.start("seed")
+    machines.start("a", join="seed")
+    shop.create()
+    fire(shop, "one")
+    machines.wait(5)
+    machines.fleet.disks.copy("a", "clone")
+    place = {"advertise_addr": machines.ip("clone"), "node_name": "a"}
+    node_id = machines.fleet.monitor("a").agent.node_id
+    machines.fleet.own_settings["clone"] = (
+        machines.fleet.own_settings["a"] | place | {"node_id": node_id}
+    )
+    machines.run(machines.fleet.start("clone"))
+    copy = Application(machines, "clone")
+
+    assert copy.waiting() == shown(copy.page("wait=2m")) == []
+    machines.kill("a")
+    assert shown(copy.page("wait=10m")) == ["one"]
 
 
 def test_a_move_to_another_pool_gives_a_gap(created, machines, shop):
@@ -614,7 +654,8 @@ def test_expired_events_give_a_gap_and_fail(machines, shop):
     fire(shop, "three")
     machines.wait(2)
     restart(machines, **SMALL_LOG)
-    assert shop.waiting() == [("gap", 2), "three"]
+    assert shop.waiting()[0] == ("gap", 2)
+    machines.until(lambda: shop.waiting() == [("gap", 2), "three"])
     shop.ack(shop.page("limit=1")["Cursor"])
     assert shop.waiting() == ["three"]
 

@@ -199,7 +199,7 @@ class Consumer:
             found.append(Gap(self._loss.count or 0, cursor=self._feed.cursor(self._loss.until)))
         if self._is_held:
             return found
-        start = bisect_right(self._waiting, after, key=_POSITION)
+        start = self._count_until(after)
         return found + [one.entry for one in islice(self._waiting, start, start + limit)]
 
     async def wait(self, seconds: float) -> bool:
@@ -220,7 +220,7 @@ class Consumer:
             ConsumerError: other events would count as handled, and none as failed.
         """
         self.expire()
-        count = bisect_right(self._waiting, position, key=_POSITION)
+        count = self._count_until(position)
         if reason is not None and count and self._waiting[count - 1].position != position:
             raise ConsumerError(
                 "No event of this consumer is at that cursor, so none would count as failed."
@@ -336,7 +336,7 @@ class Consumer:
         first = self._feed.first
         if not self._waiting or self._waiting[0].position > first:
             return
-        count = bisect_right(self._waiting, first, key=_POSITION)
+        count = self._count_until(first)
         self.lose(count, self._waiting[count - 1].position)
         expired = [self._waiting.popleft() for _ in range(count)]
         self._end(expired, failure(f"it expired before the consumer {self.name} acknowledged it"))
@@ -391,8 +391,15 @@ class Consumer:
     def _run_key(self, name: str) -> str:
         return f"{self._record.key} {name}"
 
+    def _count_until(self, position: int) -> int:
+        """Count the waiting entries up to a position, without visiting a long deque's slow middle."""
+        if not self._waiting:
+            return 0
+        at_most = min(len(self._waiting), max(position - self._waiting[0].position + 1, 0))
+        return bisect_right(self._waiting, position, hi=at_most, key=_POSITION)
+
     def _is_waiting(self, position: int) -> bool:
-        index = bisect_right(self._waiting, position, key=_POSITION)
+        index = self._count_until(position)
         return index > 0 and self._waiting[index - 1].position == position
 
     def _follow_backlog(self) -> None:

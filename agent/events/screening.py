@@ -94,6 +94,8 @@ class Screening:
                 asyncio.get_running_loop().call_soon(self._on_rollout, fired, event.fired_at)
             if not self._is_for_us(event):
                 return _FILTERED
+            if fired.node_filter and self.ids.earlier_part(event):
+                return _REPEAT
             is_visible = self.feed.has_tags_for(fired) or self.late_tags.hold_next(fired)
             return "" if is_visible else _OTHER_TAGS
         except (WireError, EventError) as error:

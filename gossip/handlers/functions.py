@@ -212,7 +212,7 @@ class EventHandlers:
             return Receipt(ReceiptState.FILTERED)
         if not handled:
             return RECEIVED
-        first = self._ids.first_copy(logged) if logged.cursor else self._ids.visible_copy(logged)
+        first = handler.first_of(logged) if logged.cursor else self._ids.visible_copy(logged)
         if not (first and handler.selects(first)):
             return FAILED
         outcome = handler.reader.outcome_of(first)
@@ -294,7 +294,11 @@ class _Handler:
         return event is not None and event.name == self.given.name
 
     def accepts(self, logged: UserEvent) -> bool:
-        return self.selects(logged) and self._ids.first_copy(logged) is logged
+        return self.selects(logged) and self.first_of(logged) is logged
+
+    def first_of(self, logged: UserEvent) -> UserEvent:
+        """Return the event that counts for a logged one, which may be a retry."""
+        return self._ids.earlier_part(logged, self.selects) or self._ids.first_copy(logged)
 
     async def follow(self, runner: Runner, reader: EventReader) -> None:
         """Make one run after the other, until cancelled."""

@@ -204,12 +204,29 @@ OPERATIONS: dict[str, list[Operation]] = {
         )
     ],
     "/v1/event/retained": [
-        Operation("listRetained", (_NAME, _LOCAL), {JSON: ref("RetainedEvents")})
+        Operation(
+            "listRetained",
+            (_NAME, parameter("prefix", TEXT, "Only events whose name begins so."), _LOCAL),
+            {JSON: ref("RetainedEvents")},
+        )
     ],
     "/v1/event/retained/": [
         Operation(
-            "forgetRetained", (_EVENT, *_SELECTORS), {JSON: ref("RetainedEvent")}, rest="{name}"
-        )
+            "readRetained",
+            (_EVENT, parameter("raw", FLAG, "Return only the payload.")),
+            {JSON: ref("RetainedEvent"), "text/plain": TEXT},
+            rest="{name}",
+            headers={"X-Gossip-Complete": "`false` if the agent may have missed a change."},
+            errors={"404": "No retained event of this name selects this agent."},
+            method="GET",
+        ),
+        Operation(
+            "forgetRetained",
+            (_EVENT, *_SELECTORS),
+            {JSON: ref("RetainedEvent")},
+            rest="{name}",
+            method="DELETE",
+        ),
     ],
     "/v1/event/aside/adopt": [Operation("adoptEvents", (), {JSON: ref("AsideEvents")})],
     "/v1/event/aside/discard": [Operation("discardEvents", (), {JSON: ref("AsideEvents")})],

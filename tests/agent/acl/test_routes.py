@@ -125,6 +125,7 @@ CASES = [
             "DELETE event/consumer/shop",
         )
     ),
+    Case("GET event/retained/other", "event:read"),
     Case("DELETE event/retained/other", "event:write"),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),

@@ -175,7 +175,7 @@ METHODS = {
     "/v1/event/aside/adopt": "PUT",
     "/v1/event/aside/discard": "PUT",
     "/v1/event/retained": "GET,HEAD",
-    "/v1/event/retained/": "DELETE",
+    "/v1/event/retained/": "GET,DELETE",
     "/v1/event/stream": "GET,HEAD",
     "/v1/agent/stream": "GET,HEAD",
     "/v1/agent/members/stream": "GET,HEAD",

@@ -63,7 +63,8 @@ async def test_ordinary_requests_get_described_responses(agent):
     assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]
     assert (await checked(agent, "/v1/event/receipts/{name}", "expect=v2", name="deploy"))["Expect"]
     assert (await checked(agent, "/v1/event/retained"))["Events"]
-    await checked(agent, "/v1/event/retained/{name}", name="deploy")
+    for method in ("get", "delete"):
+        await checked(agent, "/v1/event/retained/{name}", method=method, name="deploy")
     await checked(agent, "/v1/agent/tags", body=b'{"Tags": {"a": "b"}, "DeleteTags": ["c"]}')
     await checked(agent, "/v1/event/aside/adopt")
     await checked(agent, "/v1/event/aside/discard")

@@ -6,6 +6,7 @@ lazy from collections.abc import Callable, Mapping
 
 from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.links import Links
+from agent.monitoring.lost_deployments import LostDeployments
 from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.server_maintenance import ServerMaintenance
 from gossip.system.stops import run_steps
@@ -44,6 +45,7 @@ class Monitor:
         dns_addresses: where DNS is served; filled in by the DNS server.
         watches: the configured watches; None until there is one, or a consumer.
         need_watches: creates `watches` for a first consumer, unless the agent stops.
+        lost: the deployments that have lost to earlier ones at those watches.
     """
 
     def __init__(self, agent: Agent) -> None:
@@ -61,6 +63,7 @@ class Monitor:
         self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
         self.need_watches: Callable[[], None] = lambda: None
+        self.lost = LostDeployments(agent.cluster, self._tasks)
         self._notifier: Notifier | None = None
         self._server_maintenance = ServerMaintenance(agent)
 
@@ -108,6 +111,10 @@ class Monitor:
     def failed_deployments(self) -> list[str]:
         """See `Watches.failed_deployments`."""
         return self.watches.failed_deployments() if self.watches else []
+
+    def lost_deployments(self) -> list[tuple[str, str]]:
+        """See `LostDeployments.current`."""
+        return list(self.lost.current())
 
     def open_incidents(self) -> list[Incident]:
         """Return the incidents that are open now, oldest first."""

@@ -18,7 +18,7 @@ import logging
 from base64 import b64encode
 from contextlib import suppress
 from typing import Protocol
-lazy from collections.abc import Collection, Iterable
+lazy from collections.abc import Callable, Collection, Iterable
 lazy from pathlib import Path
 
 from gossip.consul_events import fired_event, meant_for
@@ -31,7 +31,7 @@ from gossip.handlers.outcomes import FORGOTTEN, INTERRUPTED, NO_RUN, RUNNING, wo
 from gossip.handlers.record import RunRecord
 from gossip.handlers.run_table import RunTable
 from gossip.serf.event_log.entries import check_cursor
-from gossip.serf.event_log.latest import rank_of
+from gossip.serf.event_log.latest import key_of, rank_of
 from gossip.system.machine import machine_of
 from gossip.system.record_file import RecordFile
 from gossip.wire.receipt import ReceiptState
@@ -84,12 +84,15 @@ class RunJournal:
         readers: those of the current handlers, for the report.
         activity: the readers note their runs there, also for the report.
         keys: name the handlers in the stored runs.
+        on_out_of_order: called with the name of a `latest` event whose last run is dated before another
+            run or a skipped event. A wrong clock can cause that too.
     """
 
     def __init__(self, cluster: PoolView, folder: Path | None, aside: Aside) -> None:
         self.readers: list[Reader] = []
         self.activity = Activity()
         self.keys = HandlerKeys(folder and folder / "handlers")
+        self.on_out_of_order: Callable[[str], None] = lambda _name: None
         self._cluster = cluster
         self._aside = aside
         self._table = RunTable()
@@ -127,6 +130,12 @@ class RunJournal:
                 # The table has these runs now, and knows which count. The log is set aside, so the
                 # reader reports a loss. A copy is a new member, and was owed nothing.
                 file.state = file.state._replace(latest=(), ran=(), is_ahead=is_copy)
+        latest = {key for state in states for key, _, _ in state.latest}
+        for name in self._table.names():
+            if key_of(name) in latest and (last := self._last(name)):
+                others = filter(None, (self._previous(last), self._overtaken(last)))
+                if any(other.fired_at > last.fired_at for other in others):
+                    self.on_out_of_order(name)
 
     def _counts(self, run: Run) -> bool:
         return self._aside.counts(run.name, run.moves)
@@ -206,9 +215,26 @@ class RunJournal:
                 origin=taken.logged.origin or "",
                 moves=self._aside.moves,
             )
+            if event.name in options.latest:
+                run = self._with_order_checked(run, taken)
             runs.append(self._for_disk(self._table.add(run)))
         is_latest = any(run.name in options.latest for run in runs)
         self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
+
+    def _with_order_checked(self, run: Run, taken: Taken) -> Run:
+        """Compare a new run's date with the last one's. Drop a date that would be misread as a loss."""
+        last = next(iter(self._table.last(run.name).values()), None)
+        if last is None or last.id == run.id:
+            return run
+        if run.state is not ReceiptState.SUPERSEDED:
+            is_out_of_order = run.fired_at < last.fired_at
+        elif run.rollout or taken.event.ltime < taken.logged.ltime or run.payload == last.payload:
+            return run._replace(fired_at=0.0)  # a step or a retry is sent long after it was decided
+        else:
+            is_out_of_order = run.fired_at > last.fired_at and run.newer == last.rank[1]
+        if is_out_of_order:
+            self.on_out_of_order(run.name)
+        return run
 
     async def wait_for_disk(self) -> None:
         """Wait until the notes so far are written, for `MAX_SYNC_WAIT` at most."""
@@ -264,6 +290,7 @@ class RunJournal:
             has_loss=any(reader.has_loss(name) for reader in self.readers),
             last=last,
             previous=self._previous(last) if last and wants_latest else None,
+            overtaken=self._overtaken(last) if last and wants_latest else None,
             asked=self._summary(self._table.of(name, question.event)),
             idle_for=min(idle_for, report.uptime),
             last_runs=self._last_runs() if question.wants_runs else (),
@@ -282,6 +309,14 @@ class RunJournal:
         good = (run for run in others if run.state is ReceiptState.HANDLED and self._counts(run))
         found = max(good, key=lambda run: (run.fired_at, run.at), default=None)
         return found and found._replace(stderr="")
+
+    def _overtaken(self, last: Run) -> Run | None:
+        """Return `Report.overtaken`. In a burst or a catch-up, the skips come before the winner's run."""
+        skipped = (
+            run for run in self._table if run.name == last.name and run.newer == last.rank[1]
+        )
+        late = (run for run in skipped if run.fired_at and run.at >= last.at and self._counts(run))
+        return max(late, key=lambda run: run.fired_at, default=None)
 
     def _last(self, name: str) -> Run | None:
         """Return the last run of a name. It is no success while the handlers are at different events."""

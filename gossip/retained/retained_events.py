@@ -286,7 +286,9 @@ class RetainedEvents:
         await _flush(self.aside.file)
         return events
 
-    def _report(self, _question: Question, report: Report) -> Report:
+    def _report(self, question: Question, report: Report) -> Report:
+        if question.wants_held and (held := self.newest(question.name, self.services())):
+            report = report._replace(held=held.id)
         return report._replace(set_aside=report.set_aside or self.aside.reason)
 
     # Changing the table

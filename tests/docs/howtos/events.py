@@ -157,12 +157,12 @@ def reading_the_configuration() -> str:
     blocking = second.replace("INDEX", "'$index'")
     return (
         f"{retain}\n"
-        + expect("Ymx1ZQ==", first)
+        + expect("blue", first)
         + f"index=$({first} | grep -i ^X-Consul-Index | tr -dc 0-9)\n"
         f"{blocking} >woken & waiting=$!\n"
         "curl -X PUT -d red 'http://127.0.0.1:8500/v1/event/fire/color?retain&where=app=db'\n"
         "gossip event -retain -where=app=web color green\nwait $waiting\n"
-        + expect("Z3JlZW4=", "cat woken")
+        + expect("green", "cat woken")
     )
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossip.retained.retained_events import RetainedEvents
+from gossip.calls.reports import Reports
 
 pytestmark = pytest.mark.slow
 
@@ -32,13 +32,14 @@ def test_members_that_hold_a_flag_are_good(readers, flags):
 
 def test_a_member_that_does_not_report_the_flag_is_behind(readers, monkeypatch):
     """A member of 0.9.9 answers so too."""
-    report = RetainedEvents._report
+    own = Reports.own
 
-    def report_less(self, question, given):
-        is_old = readers.machines.fleet.loop.here().name == "old"
-        return report(self, question._replace(wants_held=question.wants_held and not is_old), given)
+    def report_less(self, question):
+        if readers.machines.fleet.loop.here().name == "old":
+            question = question._replace(wants_held=False)
+        return own(self, question)
 
-    monkeypatch.setattr(RetainedEvents, "_report", report_less)
+    monkeypatch.setattr(Reports, "own", report_less)
     readers.start("old", event_handlers=())
     retain(readers)
 

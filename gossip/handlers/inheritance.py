@@ -44,7 +44,7 @@ class Legacy(NamedTuple):
 
     state: ReaderState
     selection: Selection
-    record: RunRecord
+    record: "RunRecord"
     position: int
     pending: Collection[int] = ()
     interrupted: Sequence[Taken] = ()

@@ -87,3 +87,10 @@ def test_an_event_that_is_not_retained_is_no_flag(readers):
     readers.gossip("event deploy on")
 
     assert HOLDS not in readers.gossip("receipts deploy", status=2)
+
+
+def test_a_consumer_at_any_member_makes_it_a_deployment(readers):
+    retain(readers)
+    assert readers.machines.request("web-2", "PUT", "/v1/event/consumer/shop?name=deploy")[0] == 200
+
+    assert HOLDS not in readers.gossip("receipts deploy", status=2)

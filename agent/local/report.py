@@ -64,9 +64,9 @@ def add_local_state(
             report = _with_first_results(report, question, checks)
         else:
             report = _with_evidence(report, question, [check for check in checks if check.runner])
-    vanished = losses.vanished(question.name, report)
-    if vanished and has_service(question.service, question.tag, vanished):
-        return report._replace(has_service=True)
+    if not report.has_service:
+        vanished = losses.vanished(question.name, report)
+        return report._replace(has_service=has_service(question.service, question.tag, vanished))
     return report
 
 

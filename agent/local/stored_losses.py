@@ -6,15 +6,15 @@ when its service has a check again, when the node gets a new check in place of o
 with the next run of that event name.
 
 There is one exception. If a service went during the run of a rollout with ``-healthy``, and that
-rollout has not finished, the application has *vanished*. That lasts through the runs of further such
-rollouts. Otherwise the next version would find a member without checks, and go on to the next one:
+rollout has not finished, the application has *vanished*. That lasts until a run without such a
+gate succeeds. Otherwise the next version would find a member without checks, and go on to the next one:
 
     -healthy deploy v2    web deregisters, and v2 never registers    vanished
     -healthy deploy v3    nothing is left to deregister              still vanished
     deploy off            no gate, so the user does not expect web   not lost
 
-For events of that name, ``-service`` still selects the member. Otherwise a rollback would skip the one
-machine that needs it.
+For events of that name, ``-service`` still selects the member while none of its services has a check.
+Otherwise a rollback would skip the one machine that needs it.
 """
 
 import asyncio
@@ -34,8 +34,9 @@ __all__ = ["StoredLosses"]
 
 
 class _Stored(NamedTuple):
-    """A loss since the `run` of an `event` name, which has the Lamport time `age`.
+    """A loss since the `run` of an `event` name.
 
+    `age` is that run's, or for a vanished application that of the rollout which expects it.
     It is stored as JSON, so do not rename a field.
     """
 
@@ -111,26 +112,39 @@ class StoredLosses:
 
     def _stored_for(self, run: Run) -> Iterator[Loss]:
         """Yield the stored losses that count against a run, which may be later than theirs."""
-        for name, run_id, age, loss in self._record.losses:
-            if name != run.name:
-                continue
-            if run_id == run.id:
+        for _, run_id, age, loss in self._named(run.name):
+            if run_id == run.id and (age == run.age or not loss.went_in_run):
                 yield loss
-                continue
-            self.note_change()
-            is_gated = self._awaits_health(name, age) and self._awaits_health(name, run.age)
-            if loss.went_in_run and is_gated:
+            elif loss.went_in_run and self._lasts_through(run, age):
                 yield loss._replace(is_failure=False)
+
+    def _named(self, name: str) -> list[_Stored]:
+        return [one for one in self._record.losses if one.event == name]
+
+    def _lasts_through(self, run: Run, age: int) -> bool:
+        """Whether an application that vanished in the rollout of that age is expected after a run."""
+        is_settled = run.state is ReceiptState.HANDLED and not self._awaits_health(
+            run.name, run.age
+        )
+        return self._awaits_health(run.name, age) and not is_settled
+
+    def _age_for(self, run: Run) -> int:
+        """Return the age of the rollout that still expects the application, or else the run's own."""
+        stored = (one.age for one in self._named(run.name) if one.loss.went_in_run)
+        return next((age for age in (run.age, *stored) if self._lasts_through(run, age)), run.age)
 
     def vanished(self, name: str, report: Report | None = None) -> list[ServiceEntry]:
         """Return the services that count as registered for an event name, given its `report`."""
-        if not any(one.event == name for one in self._record.losses):
+        stored = self._named(name)
+        if not stored or any(self._with_new_check()):
             return []
         report = report or self._own_report(Question(name))
-        losses = self.since_last_run(report)  # also notices a later run
-        if not (report.last and self._awaits_health(name, report.last.age)):
-            return []
-        return [one.as_service() for one in losses if one.went_in_run]
+        losses = []
+        if report.last is None:  # events can arrive before the handlers' runs are loaded
+            losses = [one.loss for one in stored if self._awaits_health(name, one.age)]
+        elif self._awaits_health(name, self._age_for(report.last)):
+            losses = self.since_last_run(report)
+        return [one.as_service() for one in losses if one.went_in_run and one.check_id]
 
     def _with_new_check(self) -> set[str]:
         """Return the services that have a check, and "" if the node has got a new one of its own."""
@@ -142,6 +156,11 @@ class StoredLosses:
         """Store the losses soon, because a check was added or removed. A burst shares one update."""
         if self._update_due is None and (self._record.losses or self._checks.has_removed):
             self._update_due = asyncio.get_running_loop().call_soon(self._update)
+
+    def note_run(self) -> None:
+        """Like `note_change`, because a run has begun or ended."""
+        if self._record.losses:
+            self.note_change()
 
     def _update(self) -> None:
         self._update_due = None
@@ -160,6 +179,7 @@ class StoredLosses:
         report = self._own_report(Question(name))
         run = report.last
         if run is None:  # the handlers' runs are unknown while the agent starts or stops
-            return [one for one in self._record.losses if one.event == name]
+            return self._named(name)
         losses = (one for one in self.since_last_run(report) if one.is_failure or one.went_in_run)
-        return [_Stored(name, run.id, run.age, loss) for loss in losses]
+        age = self._age_for(run)
+        return [_Stored(name, run.id, age if one.went_in_run else run.age, one) for one in losses]

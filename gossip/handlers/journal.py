@@ -86,6 +86,7 @@ class RunJournal:
         keys: name the handlers in the stored runs.
         on_out_of_order: called with the name of a `latest` event whose last run is dated before another
             run or a skipped event. A wrong clock can cause that too.
+        on_noted: called when a run has begun or ended.
     """
 
     def __init__(self, cluster: PoolView, folder: Path | None, aside: Aside) -> None:
@@ -93,6 +94,7 @@ class RunJournal:
         self.activity = Activity()
         self.keys = HandlerKeys(folder and folder / "handlers")
         self.on_out_of_order: Callable[[str], None] = lambda _name: None
+        self.on_noted: Callable[[], None] = lambda: None
         self._cluster = cluster
         self._aside = aside
         self._table = RunTable()
@@ -220,6 +222,7 @@ class RunJournal:
             runs.append(self._for_disk(self._table.add(run)))
         is_latest = any(run.name in options.latest for run in runs)
         self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
+        self.on_noted()
 
     def _with_order_checked(self, run: Run, taken: Taken) -> Run:
         """Compare a new run's date with the last one's. Drop a date that would be misread as a loss."""

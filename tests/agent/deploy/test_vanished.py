@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
+from agent.watches.watcher import Watches
 from tests import ROOT
 from tests.support.web_servers import ID, ROLL, printed
 
@@ -107,15 +108,55 @@ def test_a_rollback_by_service_reaches_the_member_that_has_lost_it(web):
     assert "Done: 2 handled.\n" in web.gossip(f"{BY_SERVICE} deploy v1")
 
 
-def test_a_single_event_reaches_it_too_and_ends_that(web):
+def test_a_single_event_reaches_it_too_and_ends_that_if_it_succeeds(web):
     web.scripts["web-1"] = web.deregister
     web.gossip(f"{BY_SERVICE} deploy v2", status=2)
     web.scripts.clear()
 
+    web.failing.add("web-1")
+    web.gossip("event -handled -service=web deploy off", status=2)
+    web.failing.clear()
     web.gossip("event -handled -service=web deploy off")
+    web.machines.wait(1)
+    web.machines.kill("web-1")
+    web.gossip("event -service=web deploy v3", at="web-2")
+    web.restart("web-1")
+
+    assert web.ran["web-1"] == ["v2", "off", "off"]
+
+
+def test_a_rollback_reaches_it_before_its_handlers_have_started(web):
+    load = Watches.open
+
+    async def load_slowly(*arguments):
+        await asyncio.sleep(3)
+        await load(*arguments)
+
+    web.scripts["web-2"] = web.deregister
+    web.gossip(f"{BY_SERVICE} deploy v2", status=2)
+    web.scripts.clear()
+    web.machines.kill("web-2")
+    web.gossip("event -service=^web$ deploy v1")
+
+    with patch.object(Watches, "open", load_slowly):
+        web.restart("web-2")
+
+    assert web.has_run("v1") == {"web-1", "web-2"}
+
+
+def test_a_renamed_service_is_not_selected_by_its_old_name(web):
+    async def rename(name):
+        await web.deregister(name)
+        await web.register(name, "api")
+
+    web.scripts["web-1"] = rename
+    web.failing.add("web-2")
+    web.gossip(f"{GATED} deploy v2", status=2)
+    web.failing.clear()
+
     web.gossip("event -handled -service=web deploy v3")
 
-    assert web.ran["web-1"] == ["v2", "off"]
+    assert web.has_run("v3") == {"web-2"}
 
 
 @pytest.mark.parametrize("gated", [GATED, BY_SERVICE], ids=["-where", "-service"])

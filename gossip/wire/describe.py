@@ -235,6 +235,7 @@ def _pull(message: PullMessage) -> dict[str, Any]:
         case PullRequest():
             heads = {ident.hex(): head for ident, head in message.heads.items()}
             name, body = "pullRequest", {"To": message.to, "Floor": message.floor, "Heads": heads}
+            body |= {"Date": message.date} if message.date else {}
         case Announce():
             name, body = "announce", {"From": message.sender, "Digest": message.digest}
             if message.uptime:
@@ -355,8 +356,9 @@ def _plain(value: Any, key: str = "", depth: int = _DEPTH_MAX) -> Any:
         return "..."
     if isinstance(value, dict):
         return {_text(name): _plain(item, _text(name), depth - 1) for name, item in value.items()}
-    if key == "G" and (stamp := read_stamp(value)):  # a push/pull adds two items
-        return _stamp(stamp) | dict(zip(("Age", "CC"), _plain(value[4:], "", 1), strict=False))
+    if key == "G" and (stamp := read_stamp(value)):  # a push/pull adds three items
+        added = zip(("Age", "CC", "EventAge"), _plain(value[4:], "", 1), strict=False)
+        return _stamp(stamp) | dict(added)
     if isinstance(value, list):
         if key in BINARY_FIELDS - {"Filters"}:
             with suppress(ValueError, TypeError):

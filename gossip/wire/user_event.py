@@ -5,6 +5,7 @@ forward it with a gossiped event, but strip it from their push/pulls.
 """
 
 from dataclasses import dataclass, field
+from math import inf
 from typing import Final, NamedTuple
 
 from gossip.wire.codec import Fields, boolean, pack, raw, text, u64
@@ -46,8 +47,18 @@ class Stamp(NamedTuple):
     origin: str
 
 
+class _Born:
+    """Holds a stamped event's birth; see `gossip.serf.event_log.ages`. Infinity means unknown.
+
+    It has a meaning only in this process, so it is no field, and `dataclasses.asdict` omits it.
+    """
+
+    __slots__ = ("born",)
+    born: float
+
+
 @dataclass(slots=True)
-class UserEvent:
+class UserEvent(_Born):
     """An application's message to all members; `coalesce` allows merging same-named ones.
 
     `origin`, `run`, `seq` and `fired_at` are None for an event from Serf or Consul.
@@ -98,13 +109,16 @@ def stamped(
     stamp: Stamp,
     *,
     large: bool = False,
+    born: float = inf,
 ) -> UserEvent:
     """Create an event with a stamp."""
     series, seq, fired_at, origin = stamp
-    return UserEvent(
+    event = UserEvent(
         ltime, name, payload, coalesce,
         origin=origin, run=series, seq=seq, fired_at=fired_at, large=large,
     )  # fmt: skip
+    event.born = born
+    return event
 
 
 def write_stamp(stamp: Stamp) -> list[object]:
@@ -136,4 +150,5 @@ def user_event_from(f: Fields) -> UserEvent:
     event = UserEvent(u64(f, b"LTime"), text(f, b"Name"), raw(f, b"Payload"), boolean(f, b"CC"))
     if stamp := read_stamp(f.get(b"G")):
         event.run, event.seq, event.fired_at, event.origin = stamp
+        event.born = inf
     return event

@@ -122,6 +122,10 @@ stamped_states |= st.builds(
     lambda state, **sums: replace(state, stamps={}, old_stamps=state.stamps, **sums),
     stamped_states, beyond=u64, brief=st.booleans(),
 )  # fmt: skip
+stamped_states |= st.builds(
+    lambda state, age: replace(state, ages=dict.fromkeys(state.stamps | state.old_stamps, age)),
+    stamped_states, u64,
+)  # fmt: skip
 retaining_states = st.builds(
     replace, states, sender=names, pool=st.integers(1, U64_MAX), retained=u64
 )
@@ -158,7 +162,7 @@ receipts = st.builds(
     st.text(),
 )
 pull_messages = st.one_of(
-    st.builds(PullRequest, names, st.dictionaries(runs, u64, max_size=3), u64),
+    st.builds(PullRequest, names, st.dictionaries(runs, u64, max_size=3), u64, u64),
     st.builds(
         PullAnswer, st.lists(run_states, max_size=3), st.lists(pulled_events, max_size=3), u64,
         st.booleans(), st.booleans(), st.booleans(),

@@ -11,6 +11,7 @@ These words have one meaning on the whole path of an event, also in the driver a
     old series one that is no longer in the digest, usually 72 hours after its last event
     origin     the member that fired an event
     stamp      an event's series, number, time and origin. Events of Serf and Consul have none
+    birth      the latest time at which an event can have been fired, on this member's clock
     head       the highest number of a series that this member has delivered or given up
     hole       the numbers after a head that this member knows of and has not delivered
     pull       a request over TCP for the events after our heads

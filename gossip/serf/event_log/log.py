@@ -6,6 +6,7 @@ from math import inf
 lazy from collections.abc import Callable
 
 from gossip.events import EventsMissed, UserEvent
+from gossip.serf.event_log.ages import AgeClock
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.series_heads import SeriesHeads
 from gossip.wire.receipt import Receipt, ReceiptState
@@ -63,6 +64,7 @@ class EventLog:
         self._ids = 0
         self.entries = Entries(self.new_id().hex())
         self.heads = SeriesHeads()
+        self.ages = AgeClock()
         self.floor: int | None = None
         self.settled = False
         self.highest = 0

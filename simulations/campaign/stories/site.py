@@ -17,8 +17,9 @@ from simulations.campaign.stories.disks import Disk, DiskWorker
 from simulations.campaign.stories.witness import Witness
 from simulations.plans.shrink import Shortening
 from simulations.virtual import VirtualLoop, VirtualMachine
-from simulations.world.hooks import named, replaced
+from simulations.world.hooks import call_before, named, replaced
 lazy from gossip.consul_events import FiredEvent
+lazy from gossip.events import UserEvent
 lazy from gossip.system.worker import Worker
 lazy from simulations.campaign.stories.story import Act, Story
 
@@ -175,11 +176,15 @@ class _Site:
                 self._note(f"  {name} has missed {count}")
                 self.witness.missed(name, count)
 
+        def hear(event: UserEvent, *_rest: object) -> None:
+            self.witness.hears_gossip(name, int(event.payload))
+
         member.on_event(EVENT, run, on_missed=missed)
         self._off.discard(name)
         self._running[name] = member
         self.witness.started(name, self.clock_error(name), has_files=bool(files))
         await self._on(name, member.start())
+        call_before(named(member.node.user_events).receive, hear)
 
     async def _join(self, name: str, other: str) -> None:
         statuses = self._statuses(name)

@@ -10,8 +10,8 @@ lazy from collections.abc import Callable, Mapping
 
 __all__ = ["Witness"]
 
-AGE_STEP = 1.0
-"""The ages in a state are whole seconds."""
+AGE_ERROR = 0.3
+"""Seconds by which an age can be too low, because it counts from the arrival of the gossip."""
 QUEUE_TIME = 2.0
 """Seconds after which a sender that lists only itself gives up the gossip of an event."""
 BURST = 0.25
@@ -44,6 +44,10 @@ class _Memory:
     """Events that were reported to it as missed."""
     shown: set[int] = field(default_factory=set)
     """The events that its first contact's state shows to be old."""
+    peers: set[str] = field(default_factory=set)
+    """The members that it has listed as alive."""
+    former_peers: frozenset[str] = frozenset()
+    """Those of them that an earlier process has listed."""
 
 
 @dataclass
@@ -54,7 +58,8 @@ class _Event:
     is_large: bool
     was_alone: bool
     """The sender listed no other member as alive."""
-    run_at: dict[str, float] = field(default_factory=dict)
+    gossiped_at: dict[str, float] = field(default_factory=dict)
+    """When gossip brought it to each member that had not run it yet."""
     confirmed_at: float = inf
     """The event took its place at some time between `fired_at` and this."""
 
@@ -100,6 +105,7 @@ class Witness:
             self._memories[name] = _Memory(name, has_files, now)
         memory = self._memories[name]
         memory.started_at, memory.has_returned, memory.has_asked = now, has_returned, False
+        memory.former_peers = frozenset(memory.peers)
         self._removed.pop(name, None)
         for observers in self._removed.values():
             observers.discard(name)
@@ -136,13 +142,10 @@ class Witness:
     def _is_aged(self, number: int, memory: _Memory) -> bool:
         """Whether a state shows that an event is older than a member that counts from its start.
 
-        A state has no large events, and only the age of each sender's last event.
+        A state has no large events.
         """
         event = self._events[number]
-        is_hidden = any(
-            one.is_large and one.sender is event.sender for one in self._events[number:]
-        )
-        return not is_hidden and event.confirmed_at < memory.started_at - AGE_STEP
+        return not event.is_large and event.confirmed_at < memory.started_at - AGE_ERROR
 
     def has_contact(self, name: str) -> None:
         """A member has exchanged states with another."""
@@ -168,10 +171,14 @@ class Witness:
         """A member is told that it has missed events."""
         self._memories[name].told += count
 
+    def hears_gossip(self, name: str, number: int) -> None:
+        """Gossip brings an event to a member."""
+        if number not in self._memories[name].runs:
+            self._events[number].gossiped_at.setdefault(name, self._clock())
+
     def ran(self, name: str, number: int) -> None:
         """A handler begins."""
         memory, event = self._memories[name], self._events[number]
-        event.run_at[name] = self._clock()
         if event.confirmed_at < self._first_starts[name][0]:
             self._old_runs.append((name, number, self._excuse(memory, number)))
         if number in memory.runs and number not in memory.may_repeat:
@@ -196,8 +203,12 @@ class Witness:
             return None
         if event.confirmed_at + event.clock_error >= date:
             return "misdated"
-        if memory.started_at > (memory.came_at if memory.has_files else start):
+        if not memory.has_files and memory.started_at > start:
             return "after_restart"
+        if memory.started_at > memory.came_at and date > start:
+            return "misdated"  # it has dropped the stored date of its entry, which lay ahead
+        if event.sender.name in memory.former_peers:
+            return "former_peer"
         if self._memories[event.sender.name] is not event.sender:
             return "namesake"  # the sender's next process lacks the event, and vouches for its name
         is_given_up = event.fired_at + QUEUE_TIME < min(start, event.sender.contact_at)
@@ -210,10 +221,10 @@ class Witness:
         for name, number, excuse in self._old_runs:
             event, (start, _) = self._events[number], self._first_starts[name]
             ends = name, event.sender.name
-            # An age counts only from when the member that passes the event on has got it.
-            is_relayed = any(at > start for one, at in event.run_at.items() if one not in ends)
-            if excuse or (excuse is not None and is_relayed):
-                self.covered[f"old_runs_{excuse or 'relayed'}"] += 1
+            # Gossip has no age, so a third member that got it so passes the event on as young.
+            is_late = any(at > start for one, at in event.gossiped_at.items() if one not in ends)
+            if excuse or (excuse is not None and is_late):
+                self.covered[f"old_runs_{excuse or 'gossiped_late'}"] += 1
             else:
                 early = start - event.fired_at
                 self.violated("E15", f"{name} ran event {number}, {early:.3f} s older than itself")
@@ -246,6 +257,7 @@ class Witness:
     def lists(self, name: str, statuses: Mapping[str, str]) -> None:
         """Note a member's list, which has the statuses in lower case, and judge S25."""
         own = self._memories[name]
+        own.peers.update(other for other, status in statuses.items() if status == "alive")
         if own.has_files and own.has_returned and list(statuses.values()).count("alive") > 1:
             for other in self._memories.values():
                 other.is_unlisted |= other.has_returned and other.name not in statuses

@@ -331,6 +331,74 @@ async def test_two_new_machines_that_try_an_event_and_reboot_skip_the_past_of_th
     await site.runs_only_the_next_event("m")
 
 
+async def test_two_new_machines_that_each_had_an_event_and_reboot_skip_the_past_of_the_pool(site):
+    await site.pool_with_a_past()
+    await site.start("m", files=True)
+    await site.call("m", "fire", "test", b"")
+    await site.start("n", "m", files=True)
+    await sleep(2)
+    await site.call("m", "fire", "test", b"")
+    await sleep(2)
+    await site.call("n", "close")
+    await site.start("n", files=True)
+    await sleep(3)
+
+    await site.join("m", "a")
+
+    await site.runs_only_the_next_event("n", after=20)
+
+
+async def test_a_newcomer_with_a_slow_clock_skips_the_past_of_a_seed_that_answers_late(site):
+    await site.pool("abc")
+    await site.fire("a", "old")
+    await sleep(2)
+    site.clock_errors["n"] = -60.0
+    site.loop.machines["c"].pause(6)
+    await sleep(0.2)
+
+    await site.start("n", "c")
+
+    await site.runs_only_the_next_event("n", after=15)
+
+
+async def test_an_old_event_keeps_its_age_on_the_way_through_a_third_member(site):
+    await site.pool("abc")
+    site.cut("a")
+    await site.fire("a", "old")
+    await sleep(40)
+    await site.start("n", "b")
+    await sleep(5)
+    await site.fire("a", "new")
+    site.loop.machines["n"].pause(4)
+    site.cut()
+
+    await site.join("a", "b")
+    await site.kill("a")
+
+    await sleep(20)
+    assert site.ran["n"] == ["new"]
+
+
+@both_sizes
+@pytest.mark.parametrize("clock_error", [0, -HOUR])
+async def test_a_busy_newcomer_gets_the_event_of_a_sender_that_is_joining_too(
+    site, large, clock_error
+):
+    """With the slow clock, the pull also brings the old events, and their ages must decide."""
+    await site.pool_with_a_past()
+    site.clock_errors["n"] = clock_error
+    await site.start("job")
+    await site.start("n", "a")
+    site.loop.machines["n"].pause(0.5)
+    await sleep(0.2)
+
+    await site.fire("job", "new", large=large)
+    await site.join("job", "a")
+
+    await sleep(45)
+    assert site.ran["n"] == ["new"]
+
+
 async def test_a_newcomer_that_is_cut_off_just_after_its_join_skips_the_past(site):
     await site.pool_with_a_past()
     await site.start("n", "a")

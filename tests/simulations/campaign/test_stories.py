@@ -56,6 +56,40 @@ def test_e15_a_slow_clock_excuses_only_what_the_first_contact_lacked(clock_error
     assert court.broken() == broken
 
 
+@pytest.mark.parametrize(("is_gossiped", "broken"), [(True, []), (False, ["E15"])])
+def test_e15_a_third_member_excuses_an_old_event_only_if_gossip_brought_it(is_gossiped, broken):
+    court = Court()
+    number = court.fire()
+    court.now += 1
+    court.witness.started("c", 0, has_files=True)
+    court.now += 1
+    if is_gossiped:
+        court.witness.hears_gossip("b", number)
+
+    court.witness.ran("b", number)
+    court.witness.ran("c", number)
+    court.witness.close([])
+
+    assert court.broken() == broken
+
+
+@pytest.mark.parametrize(("peer", "broken"), [("a", []), ("b", ["E15"])])
+def test_e15_a_restart_with_files_excuses_only_the_events_of_former_peers(peer, broken):
+    court = Court()
+    number = court.fire()
+    court.now += 1
+    court.witness.started("c", 0, has_files=True)
+    court.witness.has_contact("c")
+    court.witness.lists("c", {peer: "alive"})
+    court.now += 1
+    court.witness.started("c", 0, has_files=True)
+
+    court.witness.ran("c", number)
+    court.witness.close([])
+
+    assert court.broken() == broken
+
+
 @pytest.mark.parametrize(
     ("earlier", "gap", "until_cut", "broken"),
     [(6, 0.1, 0.1, []), (2, 0.1, 0.1, ["E16"]), (6, 1, 0.1, ["E16"]), (6, 0.1, 0.3, ["E16"])],

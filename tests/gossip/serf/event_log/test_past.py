@@ -6,10 +6,11 @@ import pytest
 
 from gossip.config import Config
 from gossip.serf.event_log.log import EventLog
-from gossip.serf.event_log.past import Past
+from gossip.serf.event_log.past import Era, Past
 from gossip.serf.snapshot import Snapshot
 from gossip.serf.user_events.ring import EventRing
 from gossip.wire.state import StateSync
+from gossip.wire.user_event import Stamp
 from simulations.world.world import World
 
 CONFIG = Config.lan("me")
@@ -18,7 +19,7 @@ CONFIG = Config.lan("me")
 def start(stored_floor=None):
     log, ring, skipped = EventLog(CONFIG, b""), EventRing(CONFIG.event_buffer), []
     log.floor = stored_floor
-    past = Past(CONFIG, log, ring, skipped.append)
+    past = Past(CONFIG, log, ring, skipped.append, lambda _name: True)
     past.restore(None)
     return SimpleNamespace(past=past, ring=ring, skipped=skipped)
 
@@ -157,3 +158,26 @@ def test_a_pool_with_serf_still_gets_the_gossip_of_an_event_that_was_fired_alone
     world.run(1)
 
     assert serf.node.stats["events_received"] == 1
+
+
+@pytest.mark.parametrize(("ages", "is_new"), [([1], True), ([9, 1], False), ([4.99], False)])
+def test_an_event_below_the_floor_is_new_only_if_every_age_shows_that(ages, is_new):
+    past, stamp = start().past, Stamp(b"series 1", 1, 2000.0, "bob")
+    past.set_epoch(1000.0, 0.0, ())
+    past.merge(state(600), 0.0, ignore_old=True, has_peer=True)
+
+    for age in ages:
+        past.note_age(7, stamp, age, 5.0)
+
+    assert past.is_shown_new(stamp.series, 1) is is_new
+
+
+@pytest.mark.parametrize(("sender", "era"), [("bob", Era.NEW), ("failed", Era.PAST)])
+def test_a_contact_without_events_vouches_only_for_live_members(sender, era):
+    log, ring = EventLog(CONFIG, b"nonce"), EventRing(CONFIG.event_buffer)
+    past = Past(CONFIG, log, ring, [].append, lambda name: name != "failed")
+    past.set_epoch(1000.0, 0.0, ())
+    first = StateSync(1, {"ann": 1, "bob": 1, "failed": 1}, [], 1, [], 1, sender="ann")
+    past.merge(first, 0.0, ignore_old=True, has_peer=True)
+
+    assert past.era(Stamp(b"series 1", 1, 900.0, sender), 105.0, 5.0) is era

@@ -257,7 +257,9 @@ class Directory:
         if self._owner.in_quarantine:
             node.membership.quarantine.begin(node.local_time)
             self._tasks.spawn(self._note_end_of_quarantine())
-        if self._copied_at and node.state.witness(node.event_clock, self._copied_at):
+        if self._copied_at and node.state.witness(
+            node.event_clock, self._copied_at, is_trusted=True
+        ):
             # A newcomer skips what its first peer has seen, but that may be a rebuilt, empty seed.
             node.user_events.ordering.copied_at = self._copied_at
         if self._old_peers:

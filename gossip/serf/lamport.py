@@ -4,11 +4,16 @@ A Lamport time does not decide the order of delivery, and several events can sha
 
 A time far in the future would push all clocks towards overflow and make normal messages look too
 old. Serf accepts any value; we limit the size of a jump.
+
+Jumps add up, so a pool can be further ahead of a starting member than one jump. That member therefore
+*trusts* its own files and the first state that it merges, up to `HIGHEST_TRUSTED`.
 """
 
-__all__ = ["HIGHEST_TIME", "LamportClock"]
+__all__ = ["HIGHEST_TIME", "HIGHEST_TRUSTED", "LamportClock"]
 
 HIGHEST_TIME = 2**63 - 1
+HIGHEST_TRUSTED = 2**53 - 1
+"""Far below an overflow, and exact in JavaScript. It takes 32 of the largest default jumps."""
 
 
 class LamportClock:
@@ -31,7 +36,7 @@ class LamportClock:
             gap: how many later values the previous start may have used. This node skips them until
                 `settle`; other nodes may use them.
         """
-        if not self.witness(seen):
+        if not self.trust(seen):
             return False
         self._floor = self.time + gap
         return True
@@ -50,6 +55,12 @@ class LamportClock:
         taken = self.upcoming
         self.time = taken + 1
         return taken
+
+    def trust(self, seen: int) -> bool:
+        """As `witness`, but allow a jump of any size to a time up to `HIGHEST_TRUSTED`."""
+        if self.time < seen <= HIGHEST_TRUSTED:
+            self.time = seen
+        return self.witness(seen)
 
     def witness(self, seen: int) -> bool:
         """Advance past a received time. Return False, with no change, if it is implausible."""

@@ -115,9 +115,9 @@ class SerfState:
             if record.status <= Status.SUSPECT
         )
 
-    def witness(self, clock: LamportClock, seen: int) -> bool:
-        """Advance a clock past a received time. Return False if it is too far ahead."""
-        if clock.witness(seen):
+    def witness(self, clock: LamportClock, seen: int, *, is_trusted: bool = False) -> bool:
+        """Advance a clock past a time. Return False if it is too far ahead; see `gossip.serf.lamport`."""
+        if clock.trust(seen) if is_trusted else clock.witness(seen):
             return True
         self.stats["ltimes_refused"] += 1
         self.membership.sender.notice(

@@ -5,6 +5,7 @@ from collections import defaultdict, deque
 
 from gossip.driver.snapshot_file import FLUSH_INTERVAL
 from gossip.events import UserEvent
+from gossip.serf.lamport import HIGHEST_TRUSTED
 from gossip.serf.snapshot import CLOCK_GAP
 from simulations.world.watch import Checker
 lazy from gossip.events import Event
@@ -38,9 +39,7 @@ class LTimes(Checker):
             # The restart gap covers unwritten increments, unless the clock was never written.
             ended = self._ended.get(host.name, kept)
             kept = tuple(e if k else 0 for k, e in zip(kept, ended, strict=True))
-        # The node rejects a snapshot time that is too far ahead, as it would on the wire.
-        believed = node.config.max_ltime_jump
-        if any(now < then <= believed for now, then in zip(times, kept, strict=True)):
+        if any(now < then <= HIGHEST_TRUSTED for now, then in zip(times, kept, strict=True)):
             self.violated(f"{host.name} restarts at {times}, having been at {kept}", host.name)
         self._previous[host] = self._times(host)
 

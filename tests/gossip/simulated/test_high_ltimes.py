@@ -1,13 +1,17 @@
-"""Lamport times above 2**32, as after 16 months at 100 events a second, lock nobody out."""
+"""High Lamport times lock nobody out.
+
+A pool passes 2**32 after 16 months at 100 events a second, and 2**48 after one bad message.
+"""
 
 import pytest
 
 from gossip.events import UserEvent
+from gossip.serf.lamport import HIGHEST_TRUSTED
 from tests.support.event_pools import EventPool, missed, numbers
 
 pytestmark = pytest.mark.slow
 
-HIGH = [2**32 + 10, 2**47]
+HIGH = [2**32 + 10, 2**48 + 10, 2**52]
 
 
 def old_pool(ltime):
@@ -56,8 +60,30 @@ def test_a_restarted_member_gets_new_events_and_no_repeat(ltime, has_log):
     assert back.told(UserEvent)[0].ltime == sender.told(UserEvent)[-1].ltime > ltime
 
 
+def test_a_member_that_was_cut_off_from_a_bad_time_recovers_by_a_restart():
+    pool = EventPool()
+    sender, _, cut_off = pool.members(3)
+    pool.isolate(cut_off)
+    for node in (host.node for host in pool.running() if host is not cut_off):
+        node.witness_event_time(2**49, 0.0)
+    pool.burst(sender, 5)
+    pool.run(2)
+    pool.heal()
+    pool.run(40)
+    assert cut_off.node.stats["ltimes_refused"]
+
+    pool.kill(cut_off)
+    back = pool.bring_back(cut_off, sender)
+    pool.run(2)
+
+    pool.burst(sender, 1, first=5)
+
+    pool.run(2)
+    assert numbers(back, sender)[-1] == 5
+
+
 def test_every_accepted_first_time_is_exact_in_javascript():
     """The web UI compares Lamport times as floats."""
     (host,) = EventPool().members(1)
 
-    assert 2**32 < host.node.config.max_ltime_jump < 2**53
+    assert 2**32 < host.node.config.max_ltime_jump < HIGHEST_TRUSTED < 2**53

@@ -2,7 +2,8 @@
 
 Each member keeps an event's *birth*: the latest time on its own clock at which the event can have
 been fired. States and pulls carry the age, from which the receiver computes its own birth. So an
-age survives any number of hops, and is too low only by the time that the messages took.
+age survives any number of hops, and is too low only by the time that the messages took. It ends
+at 49 days, which is the most that a pull can carry.
 
 Gossip carries no age, so a gossiped event is born when it arrives. No age is derived from an
 event's date. Only a downtime is measured by the Unix time; see `gossip.serf.event_log.stored`.

@@ -30,7 +30,9 @@ def ages(rig):
     """Return the seconds that a state tells, once a pull has told the same."""
     rig.node.enter(rig.now)
     state = decode_serf(rig.m.delegate.local_state(join=False))
-    answer = rig.node.user_events.answers.answer(PullRequest("me", {}), None, rig.node.local_time)
+    answer = rig.node.user_events.answers.answer(
+        PullRequest("me", {}, 1), None, rig.node.local_time
+    )
     assert decode_serf(answer).ages == list(state.ages.values())
     return pytest.approx([age / 1000 for age in state.ages.values()], abs=0.002)
 
@@ -41,7 +43,7 @@ def stall(rig, seconds):
 
 
 def load(data, date):
-    stored = StoredLog(EventLog(Config.lan("me"), b"%d" % date))
+    stored = StoredLog(EventLog(Config.lan("me", event_retention=30 * 86400.0), b"%d" % date))
     stored.load(data, 7.0, date)
     assert not stored.damaged
     return NodeRig(now=7.0, event_log=stored.log), stored
@@ -93,6 +95,12 @@ def test_births_outlast_restarts(read):
     data += b"".join(stored.take(rig.node.local_time, DATE + 25))
 
     assert ages(load(data, DATE + 26)[0]) == [96, 24]
+
+
+def test_a_downtime_of_weeks_counts_in_full():
+    weeks = 21 * 86400
+
+    assert ages(load(stalled_log(), DATE + weeks)[0]) == [weeks + 70]
 
 
 def test_a_birth_is_no_field_of_the_public_event():

@@ -259,7 +259,11 @@ def _pull(message: PullMessage) -> dict[str, Any]:
             if message.ages:
                 body["Ages"] = message.ages
             body["Runs"] = [
-                {key.capitalize(): value for key, value in asdict(run).items()}
+                {
+                    key.capitalize(): value
+                    for key, value in asdict(run).items()
+                    if value or key != "date"
+                }
                 | {"Run": run.run.hex()}
                 for run in message.runs
             ]

@@ -22,6 +22,7 @@ __all__ = [
     "UserEvent",
     "read_stamp",
     "stamped",
+    "to_milliseconds",
     "user_event_from",
     "write_stamp",
 ]
@@ -121,12 +122,17 @@ def stamped(
     return event
 
 
+def to_milliseconds(date: float) -> int:
+    """Return a Unix time's value on the wire."""
+    return min(max(round(date * 1000), 0), MILLISECONDS_MAX)
+
+
 def write_stamp(stamp: Stamp) -> list[object]:
     """Return a stamp's value on the wire."""
     series, seq, fired_at, origin = stamp
     milliseconds = round(fired_at * 1000)
     if not 0 <= milliseconds <= MILLISECONDS_MAX:  # cheaper than clamping each stamp of a ring
-        milliseconds = min(max(milliseconds, 0), MILLISECONDS_MAX)
+        milliseconds = to_milliseconds(fired_at)
     return [series, seq, milliseconds, origin]
 
 

@@ -120,7 +120,7 @@ stamped_states = st.builds(
 )  # fmt: skip
 stamped_states |= st.builds(
     lambda state, **sums: replace(state, stamps={}, old_stamps=state.stamps, **sums),
-    stamped_states, beyond=u64, brief=st.booleans(),
+    stamped_states, beyond=u64, old=u64, brief=st.booleans(),
 )  # fmt: skip
 stamped_states |= st.builds(
     lambda state, age: replace(state, ages=dict.fromkeys(state.stamps | state.old_stamps, age)),
@@ -151,7 +151,14 @@ comparisons = st.builds(
 )
 run_states = st.integers(0, SEQ_MAX).flatmap(
     lambda known: st.builds(
-        RunState, runs, names, st.just(known), st.integers(0, known), st.integers(0, known), u32
+        RunState,
+        runs,
+        names,
+        st.just(known),
+        st.integers(0, known),
+        st.integers(0, known),
+        u32,
+        u64,
     )
 )
 subjects = st.tuples(runs, st.integers(0, SEQ_MAX), st.booleans())

@@ -15,7 +15,7 @@ causes new questions, so members that cannot answer cause no polling.
 
 The Unix time measures the absence, because it also counts a downtime and a suspension. A clock that
 stood still shows the absence once it is set. Members that are cut off together still exchange states,
-and notice nothing.
+and notice nothing; `gossip.serf.event_log.old_series` serves them.
 """
 
 from math import inf

@@ -48,12 +48,14 @@ class Series(NamedTuple):
     Attributes:
         expired: the highest number that has expired.
         last_at: the local time of the series' last event.
+        date: the Unix time at which its sender fired that event, or 0 if this member never had it.
     """
 
     origin: str
     head: int
     expired: int
     last_at: float
+    date: float
 
 
 class SeriesHeads:
@@ -82,6 +84,10 @@ class SeriesHeads:
         yield from self._remembered.items()
         yield from self.advertised.items()
 
+    def old(self) -> Iterator[tuple[bytes, Series]]:
+        """Yield the series that are only remembered."""
+        return iter(self._remembered.items())
+
     def get(self, ident: bytes) -> Series | None:
         """Return a series, whether advertised or only remembered."""
         return self.advertised.get(ident) or self._remembered.get(ident)
@@ -102,7 +108,9 @@ class SeriesHeads:
             and self.get(ident) is None
         )
 
-    def advance(self, ident: bytes, origin: str, head: int, last_at: float) -> None:
+    def advance(
+        self, ident: bytes, origin: str, head: int, last_at: float, date: float = 0.0
+    ) -> None:
         """Move a series' head, and advertise it. Call `trim` afterwards."""
         expired = 0
         if series := self.advertised.get(ident):
@@ -112,7 +120,7 @@ class SeriesHeads:
             heappush(self._by_age, (last_at, ident))
         if series:
             origin, expired, last_at = series.origin, series.expired, max(last_at, series.last_at)
-        self.advertised[ident] = Series(origin, head, expired, last_at)
+        self.advertised[ident] = Series(origin, head, expired, last_at, date)
         self.changed[ident] = None
         self.updates += 1
         self.digest ^= hash_number(ident, head)
@@ -122,7 +130,7 @@ class SeriesHeads:
         """Note that an event has expired."""
         table = self.advertised if ident in self.advertised else self._remembered
         if (series := table.get(ident)) and seq > series.expired:
-            table[ident] = Series(series.origin, series.head, seq, series.last_at)
+            table[ident] = Series(series.origin, series.head, seq, series.last_at, series.date)
             self.changed[ident] = None
 
     def stalled(self, seconds: float, now: float) -> None:

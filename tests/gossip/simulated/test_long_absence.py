@@ -1,12 +1,18 @@
 """A member that was away for days gets each event that it missed, or a loss report."""
 
+from functools import partial
+
 import pytest
 
 from gossip.serf.event_log import absence as module
+from gossip.serf.event_log import old_series
 from gossip.serf.event_log.absence import ASK_FOR, MAX_ANSWERS, Absence
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.series_heads import SeriesHeads
 from gossip.serf.event_log.stored import StoredLog
+from gossip.wire.pull import RunState
+from gossip.wire.state import StateSync
+from simulations.world.disk import EPOCH
 from tests.gossip.docstrings.history import history
 from tests.support.event_pools import EventPool, missed, payloads
 from tests.support.rigs import NodeRig
@@ -188,6 +194,7 @@ def test_quiet_days_report_no_loss_and_the_pulls_end(has_head, monkeypatch):
     pool.run(1)
     pool.kill(away)
     pool.pass_days(DAYS)
+    monkeypatch.setattr(old_series, "MAX_ANCIENT", 1)  # a member forgets only beyond so many
     advance, old = SeriesHeads.advance, next(iter(sender.node.event_log.heads))[0]
     with monkeypatch.context() as patch:
         if not has_head:  # as if newer series had left no room for it
@@ -245,3 +252,130 @@ def test_the_search_ends_but_not_without_an_answer(answers, seconds, goes_on):
     absence.note_state(96 * HOUR + seconds, seconds)
 
     assert absence.wants_pull == goes_on
+
+
+# A partition in which both sides keep company
+
+
+def cut_for_days(pool, *, meanwhile=lambda: None):
+    """Cut two members off, and let the other side fire. Each side goes on exchanging states."""
+    sender, _, *apart = hosts = pool.members(4)
+    pool.isolate(*apart)
+    date = EPOCH + pool.now + pool.passed
+    sender.node.user_event("deploy", LARGE, pool.time_of(sender), at=date, large=True)
+    pool.drain(sender)
+    pool.run(3)
+    meanwhile()
+    sender, other, *apart = hosts = [pool.hosts[host.name] for host in hosts]
+    for _ in range(DAYS * 26):
+        pool.passed += 0.95 * HOUR
+        for host in pool.running():
+            pool.jump(host, 0.95 * HOUR)
+        pool.run(0.1)
+        pool.join(sender, other)
+        pool.join(*apart)
+        pool.run(0.1)
+    for host in pool.running():  # stalls this short do not age a series
+        host.node.event_log.heads.stalled(DAYS * 24 * HOUR, host.node.local_time)
+    pool.run(1)
+    return hosts
+
+
+def heal(pool, hosts):
+    pool.heal()
+    pool.join(hosts[2], hosts[0])
+    pool.run(100)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_each_member_of_the_other_side_gets_one_loss_report(restarts):
+    pool = Site()
+
+    def restart():  # the series' date must be on the disk
+        for name in ["node-0", "node-1"] * restarts:
+            pool.restart(pool.hosts[name], with_memory=True)
+
+    hosts = cut_for_days(pool, meanwhile=restart)
+
+    heal(pool, hosts)
+    pulls = pool.total("pulls")
+    pool.run(100)
+
+    assert [missed(host) for host in hosts] == [[]] * 2 + [[(hosts[0].name, 1, 1)]] * 2
+    assert pool.total("pulls") == pulls
+
+
+def test_the_other_side_gets_the_event_if_it_is_still_in_a_log():
+    pool = Site(event_retention=30 * 24 * HOUR)
+    hosts = cut_for_days(pool)
+
+    heal(pool, hosts)
+
+    assert [(payloads(host), missed(host)) for host in hosts] == [([LARGE], [])] * 4
+
+
+@pytest.mark.parametrize("came", ["just after the event", "just before the heal"])
+def test_a_member_that_came_after_the_event_hears_nothing_of_it(came):
+    pool, new = Site(), []
+
+    def come():
+        pool.heal()
+        new.append(pool.add("new"))
+        pool.isolate(*new, pool.hosts["node-2"], pool.hosts["node-3"])
+        pool.join(new[0], pool.hosts["node-2"])
+        pool.run(1)
+
+    hosts = cut_for_days(pool, meanwhile=come if "after" in came else lambda: None)
+    if not new:
+        come()
+
+    heal(pool, hosts)
+
+    assert (payloads(new[0]), missed(new[0])) == ([], [])
+    assert missed(hosts[2]) == [(hosts[0].name, 1, 1)]
+
+
+def test_the_history_of_old_series():
+    def member(day):
+        rig = NodeRig()
+        rig.node.set_epoch((100 + day) * 24 * HOUR - rig.now, rig.now)
+        rig.merge(StateSync(1, {"B": 1}, [], 1, [], 1, sender="B"))
+        return partial(rig.node.user_events.pulls.old_series.is_owed, at=rig.now + 9 * 24 * HOUR)
+
+    with history(old_series) as row:
+        for day in (1, 3, None):
+            date = (100 + day) * 86_400_000 if day else 0
+            state = RunState(b"series 1", "D", 1, 1, 0, 4 * 86_400_000, date)
+            what = f"last event on day {day}" if day else "last event unknown"
+            row(what, *("yes" if member(entry)(state) else "no" for entry in (0, 2)))
+
+
+def test_a_member_that_may_have_forgotten_the_series_reports_no_loss(monkeypatch):
+    monkeypatch.setattr(old_series, "MAX_ANCIENT", 2)
+    pool = Site()
+
+    def run_jobs():
+        node = pool.hosts["node-2"].node
+        for job in range(2):
+            node.event_log.heads.advance(job.to_bytes(8), "job", 1, node.local_time - 100 * HOUR)
+        node.event_log.heads.trim(node.local_time)
+
+    hosts = cut_for_days(pool, meanwhile=run_jobs)
+
+    heal(pool, hosts)
+
+    assert [len(missed(host)) for host in hosts] == [0, 0, 0, 1]
+
+
+def test_a_quiet_pool_with_old_series_and_a_newcomer_reports_nothing_and_stops_pulling():
+    pool = Site()
+    hosts = pool.members(3)
+    pool.fire_and_wait(hosts[0])
+    hosts.append(pool.newcomer("new", hosts[1]))
+    pool.pass_days(DAYS)
+    pool.run(HOUR / 30)
+    pulls = pool.total("pulls")
+
+    pool.run(100)
+
+    assert (pool.total("events_missed"), pool.total("pulls")) == (0, pulls)

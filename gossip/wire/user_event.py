@@ -6,7 +6,7 @@ forward it with a gossiped event, but strip it from their push/pulls.
 
 from dataclasses import dataclass, field
 from math import inf
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from gossip.wire.codec import Fields, boolean, pack, raw, text, u64
 from gossip.wire.limits import MIB, NAME_MAX
@@ -55,7 +55,7 @@ class _Born:
     """
 
     __slots__ = ("born",)
-    born: float
+    born: Any  # a float, but mypy refuses to assign to a typed slot that a dataclass inherits
 
 
 @dataclass(slots=True)

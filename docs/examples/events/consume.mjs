@@ -29,7 +29,8 @@ async function consume() {
       const ack = `ack/shop?cursor=${entry.Cursor}`;
       try {
         if (entry.Kind === "event") {
-          await handle(new TextDecoder().decode(Uint8Array.fromBase64(entry.Payload ?? "")));
+          const payload = Uint8Array.fromBase64(entry.Payload ?? "");
+          await handle(new TextDecoder("utf-8", { fatal: true }).decode(payload));
         } else {
           console.log("events were lost, and a deploy may be among them");
         }

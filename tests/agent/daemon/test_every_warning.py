@@ -67,6 +67,7 @@ APPLIED = {
     "2 identical event watches": ({}, read("watches", WATCH * 2)),
     "has no unit": ({}, read("checks", 'check { name="a" ttl="1h" timeout=5 }')),
     "matches no page": ({}, block("http_config", 'allow_origins=["https://*.example"]')),
+    "* is no wildcard": ({}, {"event_handlers": ("user:flag.*=true",)}),
 }
 """By a part of the warning: the settings at the start, and those that the reload changes."""
 

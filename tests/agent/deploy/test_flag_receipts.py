@@ -70,6 +70,15 @@ def test_a_failed_member_does_not_hold_the_flag(readers):
     readers.gossip("receipts deploy", status=2)
 
 
+def test_a_failed_member_may_have_a_handler(readers):
+    readers.start("db", tags={"app": "db"})
+    retain(readers, "-where=app=web")
+    readers.machines.kill("db")
+    readers.machines.until(lambda: readers.machines.members("web-1")["db"] == "failed")
+
+    assert HOLDS not in readers.gossip("receipts -where=app=web deploy", status=2)
+
+
 def test_an_expected_payload_asks_for_a_run(readers):
     retain(readers)
 

@@ -179,8 +179,8 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
             async with running("friend") as friend:
                 await late.agent.join(friend.gossip)
                 await friend.agent.leave()
+        await pool.agent.user_events.sender.fire("earlier")  # a request to join can be the entry
         await late.agent.join(late.gossip)  # a shared list of seeds, of which only its own answers
-        await pool.agent.user_events.sender.fire("earlier")
         late.agent.cluster.joiner.keep([pool.gossip])
         await eventually(lambda: late.agent.cluster.member("pool") is not None)
         await pool.agent.user_events.sender.fire("later")

@@ -17,7 +17,8 @@ def has_vanished(history: History, run: Run, at: float) -> bool:
     earlier = reversed(_runs_up_to(history, run))
     gated = takewhile(lambda one: one.deployment.flags.healthy, earlier)
     removals = (when for one in (run, *gated) for when in _removals(history, one, one.ended_at))
-    return any(_is_remembered(history, run, when, at) for when in removals)
+    lasting = (when for when in removals if not _has_returned(history, run, when, at))
+    return any(_is_remembered(history, run, when, at) for when in lasting)
 
 
 def may_have_vanished(history: History, run: Run) -> bool:
@@ -47,6 +48,11 @@ def _runs_up_to(history: History, run: Run) -> list[Run]:
 def _removals(history: History, run: Run, end: float) -> list[float]:
     readings = history.readings[run.machine.name]
     return [at for at, health in readings if health is Health.REMOVED and run.began_at < at <= end]
+
+
+def _has_returned(history: History, run: Run, removed_at: float, end: float) -> bool:
+    later = (health for at, health in history.readings[run.machine.name] if removed_at < at <= end)
+    return any(health not in {Health.REMOVED, Health.NO_CHECK} for health in later)
 
 
 def _is_remembered(history: History, run: Run, removed_at: float, at: float) -> bool:

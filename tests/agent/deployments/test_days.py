@@ -7,6 +7,7 @@ import pytest
 from agent.commands.rollout.batches import Batches
 from agent.deploy.rollouts.records import RolloutRecords
 from gossip.serf.event_log.absence import Absence
+from gossip.serf.event_log.old_series import OldSeries
 from gossip.serf.status.awaited import Awaited
 from gossip.serf.user_events.user_events import UserEvents
 from tests.agent.deployments.draw import draw
@@ -99,5 +100,6 @@ def test_an_old_event_that_runs_without_its_date_breaks_a_rule(monkeypatch):
 
     monkeypatch.setattr(UserEvents, "ring_stamps", lambda *_: ({}, {}))
     monkeypatch.setattr(Absence, "note_state", lambda *_: None)  # or a pull would bring the date
+    monkeypatch.setattr(OldSeries, "see_checksum", lambda *_: None)  # likewise
 
     assert any("without its date" in one for one in play(story).violations)

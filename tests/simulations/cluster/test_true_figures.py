@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 RESTART = {"at": 2, "do": "restart", "nodes": C}
 SKIPS_AN_EVENT = (
     {"at": 1, "do": "partition", "nodes": C, "seconds": 3},
-    RESTART | {"at": 2.9},  # an event a second later would be shown to be new by its date and age
+    RESTART | {"at": 2.99},  # an event 20 ms later would be shown to be new by its date and age
     {"at": 3, "do": "fire", "nodes": A, "name": "deploy"},
 )
 MISSING = f"the event deploy of second 3.0 never reached {C}"

@@ -2,10 +2,12 @@
 
 import signal
 import sys
-from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
+from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import suppress
 from multiprocessing import active_children, get_context
+from queue import Empty, SimpleQueue
 from typing import Any
-lazy from collections.abc import Callable, Iterator, Sequence
+lazy from collections.abc import Callable, Collection, Iterator, Sequence
 
 __all__ = ["in_processes"]
 
@@ -67,17 +69,29 @@ def in_processes[Task, Result](
     try:
         futures = {executor.submit(work, task): task for task in tasks}
         before |= {number: signal.signal(number, end_workers) for number in SIGNALS}
-        waiting = set(futures)
-        while waiting:
-            done, waiting = wait(waiting, TICK, FIRST_COMPLETED)
-            tick()
-            for future in done:
-                yield futures[future], future.result()
+        for future in _as_completed(futures, tick):
+            yield futures[future], future.result()
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
         # If a worker was killed while sending a result, the executor would wait forever.
         executor.shutdown(wait=not ended, cancel_futures=True)
+
+
+def _as_completed[Result](
+    futures: Collection[Future[Result]], tick: Callable[[], object]
+) -> Iterator[Future[Result]]:
+    """The standard function locks all futures. An interrupt can leave them so, and the exit hangs."""
+    done: SimpleQueue[Future[Result]] = SimpleQueue()
+    for future in futures:
+        future.add_done_callback(done.put)
+    for _ in futures:
+        ended = None
+        while ended is None:
+            with suppress(Empty):
+                ended = done.get(timeout=TICK)
+            tick()
+        yield ended
 
 
 def _end_at_signals() -> None:

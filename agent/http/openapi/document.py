@@ -123,6 +123,8 @@ def _responses(route: Route, operation: Operation) -> Schema:
         errors = errors | _BODY_ERRORS
     for status, text in (errors | operation.errors).items():
         responses[status] = {"description": text, "content": _content({"text/plain": TEXT})}
+    if operation.not_found:
+        responses["404"] = {"description": operation.not_found}
     if operation.partial_failure:
         content = _content({JSON: operation.content[JSON]})
         responses["502"] = {"description": operation.partial_failure, "content": content}

@@ -43,6 +43,7 @@ class Operation:
         errors: the statuses that have a meaning of their own here.
         method: selects the route, if several have the path.
         text_body: the meaning of a body in plain text, which the request may have.
+        not_found: the meaning of a 404 without a body.
     """
 
     name: str
@@ -55,6 +56,7 @@ class Operation:
     errors: dict[str, str] = field(default_factory=dict)
     method: str = ""
     text_body: str = ""
+    not_found: str = ""
 
 
 def parameter(name: str, schema: Schema, description: str, place: str = "query") -> Schema:
@@ -217,7 +219,7 @@ OPERATIONS: dict[str, list[Operation]] = {
             {JSON: ref("RetainedEvent"), "text/plain": TEXT},
             rest="{name}",
             headers={"X-Gossip-Complete": "`false` if the agent may have missed a change."},
-            errors={"404": "No retained event of this name selects this agent."},
+            not_found="No retained event of this name selects this agent.",
             method="GET",
         ),
         Operation(

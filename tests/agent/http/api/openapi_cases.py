@@ -59,5 +59,6 @@ async def test_generated_requests_get_described_responses(agent, tmp_path, caplo
     )
     output = await output_of(process, within=100)
     assert process.returncode == 0, output
-    assert f"Tested: {len(paths)}" in output
+    operations = sum(len(STRICT["paths"][path]) for path in paths)
+    assert f"Tested: {operations}" in output
     assert not [record for record in caplog.records if record.exc_info]

@@ -59,12 +59,18 @@ class Disk:
         if self.events:
             self._stored.load(bytes(self.events), now, wall)
         self._events_whole = self._stored.damaged or not self.events
+        if self._snapshot is not None:
+            self._snapshot.has_log = not self.full
+            if self._stored.damaged:
+                self._snapshot.logged_clock = 0
 
     def write_events(self, node: Node, wall: float) -> None:
         """Write the changes of the event log."""
         stored, now = self._stored, node.local_time
         if stored is None:
             return
+        if self._snapshot is not None:
+            self._snapshot.has_log = not self.full
         if self.full:
             self._events_whole |= stored.unsaved
             self.events_sound &= not stored.unsaved

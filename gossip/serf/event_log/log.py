@@ -44,6 +44,8 @@ class EventLog:
         settled: True once a newcomer knows the first event that it should get from each sender.
             The floor then no longer applies.
         highest: the highest Lamport time ever logged.
+        whole_from: the log has each event from this Lamport time on that this member has delivered
+            or skipped. After a restart, any other event from that time on is therefore new.
         level_at: the Unix time of the last push/pull that left no absence to ask about, also in an
             earlier start. Infinite before the first. `gossip.serf.event_log.absence` decides it.
         joined_at: the Unix time of this member's entry into a pool, or 0. `Past` decides it too.
@@ -67,7 +69,7 @@ class EventLog:
         self.ages = AgeClock()
         self.floor: int | None = None
         self.settled = False
-        self.highest = 0
+        self.highest = self.whole_from = 0
         self.level_at = inf
         self.joined_at = 0.0
         self.reserved = 0
@@ -112,6 +114,10 @@ class EventLog:
         self.trim(now)
         return notice
 
+    def note_unlogged(self, ltime: int) -> None:
+        """Note that an event with this Lamport time has expired or was skipped; see `whole_from`."""
+        self.whole_from = max(self.whole_from, ltime + 1)
+
     def receipt(self, subject: Subject) -> Receipt:
         """Return what became of an event here."""
         ident, seq, handled = subject
@@ -136,6 +142,8 @@ class EventLog:
         config = self._config
         room = config.event_log_size - self.reserved
         for entry in self.entries.trim(now - config.event_retention, room):
-            if type(entry) is UserEvent and entry.run is not None:
-                self.heads.expire(entry.run, entry.seq or 0)
+            if type(entry) is UserEvent:
+                self.note_unlogged(entry.ltime)
+                if entry.run is not None:
+                    self.heads.expire(entry.run, entry.seq or 0)
         self.heads.trim(now)

@@ -407,6 +407,10 @@ class Internals:
             return True
         return self.timeline.since_entry(entry) < 0.9 * self._pool.config.tombstone_timeout
 
+    def removed_names(self) -> list[str]:
+        """Return the names for which `was_removed` holds. A pruned member is among them."""
+        return [name for name, _ in self._failures.table if self.was_removed(name)]
+
     def age_of(self, series: bytes, seq: int, name: str | None = None) -> float:
         """Return the seconds since an event was fired or arrived, whichever seems longer ago.
 

@@ -51,6 +51,7 @@ class Screening:
     Attributes:
         feed: applies these rules. Pass it to the cluster of the LAN pool.
         ids: finds the events of that feed by ID.
+        notes: by gossiped name, the readers of the hidden events that agents send each other.
         late_tags: knows the events that are visible only because their tags may still be set.
     """
 
@@ -65,6 +66,7 @@ class Screening:
         on_rollout: Callable[[FiredEvent, float | None], None],
         has_late_tags: bool,
     ) -> None:
+        self.notes: dict[str, Callable[[UserEvent], None]] = {}
         self._on_rollout = on_rollout
         self._node_name = node_name
         self._services = services
@@ -104,6 +106,8 @@ class Screening:
     def _read_hidden(self, event: UserEvent, reason: str) -> None:
         if event.name == NEW_LEADER:
             self._on_new_leader()
+        elif reason == _FILTERED and (read := self.notes.get(event.name)):
+            read(event)
         elif reason == _INTERNAL:
             log.warning("unknown internal event name=%s", Value(event.name))
         elif reason == _OTHER_TAGS:

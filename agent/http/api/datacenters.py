@@ -5,9 +5,9 @@ unlike the rest of ``/v1/catalog``.
 """
 
 from agent.http.access import OPEN
-from agent.http.api.fire_targets import FOR_EVENT, targets_of
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.query import consistency
+from agent.pools.targets import FOR_EVENT, targets_of
 
 __all__ = ["routes"]
 

@@ -72,6 +72,7 @@ class RetainedState:
         self.caveats = Caveats()
         self.version = 0
         self._source: object = None  # the state of `RetainedEvents` that the lists were made from
+        self._debts = 0  # `Debts.version`
         self._named: dict[str, list[RetainedEvent]] = {}  # all are also under ""
         self._selects: dict[RetainedEvent, bool] = {}  # of the events that have been read
         self._readers: Counter[str] = Counter()
@@ -95,7 +96,8 @@ class RetainedState:
             retained_events.aside.events,
         )
         source = retained_events.changes, retained_events.table.digest
-        if (source, caveats) == (self._source, self.caveats):
+        debts = agent.debts.version
+        if (source, caveats, debts) == (self._source, self.caveats, self._debts):
             return
         before = self._read_by_waiters()
         self._named, self._selects = _by_name(retained_events.table.events()), {}
@@ -104,11 +106,11 @@ class RetainedState:
         )
         after = self._read_by_waiters()
         names = {name for name in self._readers if before[name] != after[name]}
-        if (
-            caveats != self.caveats or caveats.aside or retained_events.dropped
-        ):  # these are not kept by name
+        has_news = caveats != self.caveats or debts != self._debts
+        if has_news or caveats.aside or retained_events.dropped:  # these are not kept by name
             names = set(self._readers)
         self.caveats = caveats
+        self._debts = debts
         self._source = source
         self.version += 1
         for name in sorted(names):

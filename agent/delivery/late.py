@@ -1,0 +1,80 @@
+"""The requests with which one datacenter offers a late retained event to another, and the verdict.
+
+    home: what do you know of this name?   -->   a `Survey`, with the Lamport clock C
+    home: fire it, unless changed since C  -->   the usual answer of ``/v1/event/fire``
+
+The second request may reach another server, or arrive after a stall. The clock makes it safe anyway.
+A client's retry and the payment of a debt both take this way.
+"""
+
+import json
+from math import inf
+from typing import NamedTuple
+from urllib.parse import quote, urlencode
+lazy from collections.abc import Collection
+
+from agent.delivery.rivals import Survey
+from gossip.errors import GossipError
+from gossip.system.records import from_data
+lazy from agent.delivery.rivals import Late
+
+__all__ = [
+    "SURVEY_PATH",
+    "UNCHANGED_SINCE",
+    "Dated",
+    "read_survey",
+    "replacement_in",
+    "rival_in",
+    "superseded",
+    "target_of",
+]
+
+SURVEY_PATH = "/v1/internal/late/"
+"""Release 0.9.9 answers 404 there."""
+UNCHANGED_SINCE = "unchanged-since"
+"""The parameter that has the clock. It counts only in a request that an agent has made."""
+
+
+class Dated(NamedTuple):
+    """An event's age in seconds by its home's record, and the IDs that home had before it."""
+
+    age: float
+    older: Collection[str]
+
+
+def target_of(path: str, late: Late, parameters: dict[str, object]) -> str:
+    """Return the target of a request about an event, with its ID and selectors."""
+    selectors = {key.replace("_", "-"): one for key, one in late.selector._asdict().items() if one}
+    query = urlencode(
+        selectors | {"id": late.id} | parameters, doseq=True, errors="surrogateescape"
+    )
+    return f"{path}{quote(late.name, safe='', errors='surrogateescape')}?{query}"
+
+
+def read_survey(body: bytes) -> Survey:
+    """Decode another datacenter's answer. Raise `GossipError`."""
+    try:
+        return from_data(Survey, json.loads(body))
+    except ValueError, RecursionError:
+        raise GossipError("the answer about earlier events cannot be read") from None
+
+
+def rival_in(theirs: Survey, dated: Dated) -> str:
+    """Return the ID of the event that a late one would undo, if any. Raise `GossipError` if unknown."""
+    return theirs.newer(dated.age, dated.older) or _none_in(theirs, dated)
+
+
+def replacement_in(ours: Survey, dated: Dated) -> str:
+    """`rival_in` for the event's home, where Lamport times tell the order and no age is needed."""
+    return ours.newer(inf, dated.older) or _none_in(ours, dated)
+
+
+def superseded(datacenter: str, rival: str) -> str:
+    """Say why a late event is not fired."""
+    return f"superseded in {datacenter} by {rival}"
+
+
+def _none_in(survey: Survey, dated: Dated) -> str:
+    if survey.reach is not None and survey.reach < dated.age:
+        raise GossipError("not all members have said which event they ran last")
+    return ""

@@ -1,0 +1,230 @@
+"""Delivers the retained events that this datacenter owes to others; see `agent.delivery.debts`.
+
+The agent that took the client's request tries every `PAUSE` seconds, and so does each server. A
+server waits while that sender is alive and has the client's token. Two attempts at once do no harm,
+because they have one ID.
+
+An attempt has the client's token, or none. It never has the agent's own. Both datacenters check it.
+"""
+
+import asyncio
+import logging
+import time
+from itertools import groupby
+lazy from collections.abc import Iterable
+
+from agent.acl.rights import ANONYMOUS, AclError, Need
+from agent.config.rule_language import Policy
+from agent.delivery.debts import UNLISTED, State
+from agent.delivery.late import (
+    SURVEY_PATH,
+    UNCHANGED_SINCE,
+    Dated,
+    read_survey,
+    replacement_in,
+    rival_in,
+    superseded,
+    target_of,
+)
+from agent.delivery.rivals import Late, age_of, survey
+from agent.logs.lines import Value
+from agent.model.entries import DENIED
+from agent.pools.targets import targets_of
+from gossip.errors import GossipError
+from gossip.events import MemberStatus
+lazy from agent.agent import Agent
+lazy from agent.delivery.debts import Debt
+lazy from gossip.wire.retained import RetainedEvent
+
+__all__ = ["Payments"]
+
+log = logging.getLogger(__name__)
+
+PAUSE = 2.0
+"""Seconds between attempts."""
+TIMEOUT = 8.0
+"""Seconds for each request."""
+AT_ONCE = 16
+"""Event names that are offered to one datacenter at a time."""
+REFUSAL_PATIENCE = 30.0
+"""Seconds for which a token must be refused. Just after a cut, a server may be unable to look it up."""
+LISTING_TIME = 120.0
+"""Seconds after its start by which a server has heard from the other datacenters' servers."""
+CANNOT_TAKE = "its servers run Consul or an earlier release"
+
+type _Owed = tuple[RetainedEvent, Debt]
+
+
+class _RefusedError(GossipError):
+    """Another datacenter has answered that it will not fire the event."""
+
+
+class _UnreachedError(GossipError):
+    """Another datacenter gives no answer, so its other debts can wait too."""
+
+
+class Payments:
+    """One agent's share of the work."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent = agent
+        self._debts = agent.debts
+        self._news = asyncio.Event()
+        self._paying: set[str] = set()
+        self._denied_at: dict[Debt, float] = {}
+        self._errors: dict[str, str] = {}  # the last that was logged for each datacenter
+        self._debts.listen(self._news.set)
+
+    async def run(self) -> None:
+        """Pay until cancelled. Without a debt there is no timer."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._news.clear()
+                if not self._debts.retained(State.OWED):
+                    self._denied_at.clear()
+                    self._errors.clear()
+                    await self._news.wait()
+                    continue
+                await asyncio.sleep(PAUSE)
+                if self._agent.config.server:
+                    await self._follow_datacenters()
+                for datacenter in sorted({debt.datacenter for _, debt in self._ours()}):
+                    if datacenter not in self._paying:
+                        self._paying.add(datacenter)
+                        tasks.create_task(self._pay_all(datacenter))
+
+    def _ours(self) -> list[_Owed]:
+        owed = self._debts.retained(State.OWED)
+        return [one for one in owed if one[1].datacenter != UNLISTED and self._is_ours(one[1])]
+
+    def _is_ours(self, debt: Debt) -> bool:
+        config = self._agent.config
+        if debt.sender == config.node_name:
+            return True
+        sender = self._agent.cluster.member(debt.sender)
+        is_alive = sender is not None and sender.status is MemberStatus.ALIVE
+        return config.server and not (debt.has_token and is_alive)
+
+    # Only servers know the datacenters
+
+    async def _follow_datacenters(self) -> None:
+        """Name the datacenters that no server had listed, and end the debts to retired ones."""
+        agent = self._agent
+        targets = targets_of(agent)
+        is_whole = not targets["Warning"] and agent.cluster.internals.reports.uptime > LISTING_TIME
+        changes: list[Debt] = []
+        for _, debt in self._debts.retained(State.OWED):
+            if debt.datacenter == UNLISTED:
+                changes += (debt._replace(datacenter=name) for name in targets["CatchUp"])
+                changes += [debt.ended(State.FIRED)] if is_whole else []
+            elif debt.datacenter not in targets["Datacenters"]:
+                if agent.wan and agent.wan.has_retired(debt.datacenter):
+                    changes.append(debt.ended(State.WITHDRAWN, "the datacenter was retired"))
+            elif debt.datacenter not in targets["CatchUp"] and agent.servers.of(debt.datacenter):
+                changes.append(debt.ended(State.SKIPPED, CANNOT_TAKE))
+        await self._debts.record(changes)
+
+    # Attempts
+
+    async def _pay_all(self, datacenter: str) -> None:
+        """The events of one name go in home's order, since their selectors may overlap."""
+        owed = [one for one in self._ours() if one[1].datacenter == datacenter]
+        owed.sort(key=lambda one: one[0].name)
+        names = iter([list(group) for _, group in groupby(owed, key=lambda one: one[0].name)])
+
+        async def pay_names() -> None:
+            for group in names:
+                try:
+                    await self._pay(group)
+                except GossipError as error:
+                    self._log_error(datacenter, str(error))
+                    if isinstance(error, _UnreachedError):
+                        return
+
+        try:
+            await asyncio.gather(*(pay_names() for _ in range(min(AT_ONCE, len(owed)))))
+        finally:
+            self._paying.discard(datacenter)
+
+    def _log_error(self, datacenter: str, error: str) -> None:
+        if self._errors.get(datacenter) != error:
+            self._errors[datacenter] = error
+            log.info("retained event still owed dc=%s error=%s", Value(datacenter), Value(error))
+
+    async def _pay(self, owed: Iterable[_Owed]) -> None:
+        for event, debt in owed:
+            try:
+                ended = await self._offer(event, debt)
+            except _RefusedError as error:
+                ended = debt.ended(State.SKIPPED, str(error))
+            except AclError as error:
+                if time.monotonic() < self._denied_since(debt) + REFUSAL_PATIENCE:
+                    raise
+                has_token = self._debts.token_for(debt)
+                whose = "the request's token" if has_token else "a request without a token"
+                ended = debt.ended(State.SKIPPED, f"{whose} is refused: {error}")
+            await self._debts.record([ended])
+
+    def _denied_since(self, debt: Debt) -> float:
+        return self._denied_at.setdefault(debt, time.monotonic())
+
+    async def _offer(self, event: RetainedEvent, debt: Debt) -> Debt:
+        """Return how a debt ends. Raise `GossipError` if it does not end now."""
+        agent = self._agent
+        late = Late(event.name, event.id, event.payload, event.selector)
+        theirs = read_survey(await self._ask(debt, target_of(SURVEY_PATH, late, _at(debt)), late))
+        age = age_of(agent, event.name, event.id)
+        if theirs.is_retained:
+            return debt.ended(State.FIRED)
+        ours = await survey(agent, late)
+        if age is None or not ours.is_retained:
+            raise GossipError("the event has just been replaced")
+        # An event that is owed there too will follow this one.
+        queued = {
+            one.id for one in ours.seen if debt.datacenter in self._debts.of(late.name, one.id)
+        }
+        older = ours.older_than(event.id)
+        if replacement := replacement_in(ours, Dated(age, older | queued)):
+            return debt.ended(State.WITHDRAWN, f"replaced here by {replacement}")
+        if rival := rival_in(theirs, Dated(age, older)):
+            if theirs.find(event.id):
+                return debt.ended(State.FIRED)  # only its answer was lost
+            return debt.ended(State.SKIPPED, superseded(debt.datacenter, rival))
+        await self._authorize(debt)
+        options = {"retain": "", "serf": "false", UNCHANGED_SINCE: theirs.clock}
+        await self._ask(debt, target_of("/v1/event/fire/", late, _at(debt) | options), late)
+        return debt.ended(State.FIRED)
+
+    async def _authorize(self, debt: Debt) -> None:
+        """The other datacenter may have no ACLs, or may have cached a token that is revoked."""
+        if self._agent.config.acl_datacenter:
+            rights = await self._agent.acl.rights(self._debts.token_for(debt) or ANONYMOUS)
+            if not rights.grants(Need("event", Policy.WRITE, debt.name)):
+                raise AclError(DENIED)
+
+    async def _ask(self, debt: Debt, target: str, late: Late) -> bytes:
+        """Return the body of a good answer."""
+        try:
+            answer = await self._agent.forwarder.request(
+                debt.datacenter,
+                "PUT",
+                target,
+                late.payload,
+                token=self._debts.token_for(debt),
+                deadline=asyncio.get_running_loop().time() + TIMEOUT,
+                from_client=not target.startswith(SURVEY_PATH),  # `block_endpoints` applies
+            )
+        except GossipError as error:
+            raise _UnreachedError(str(error)) from None
+        if answer.status == 200:
+            return answer.body
+        text = answer.body.decode("utf-8", "replace")
+        if answer.status >= 500 or answer.status == 429:
+            raise _UnreachedError(text)
+        if answer.status == 403:
+            raise AclError(text)
+        raise _RefusedError(CANNOT_TAKE if answer.status == 404 else text)
+
+
+def _at(debt: Debt) -> dict[str, object]:
+    return {"dc": debt.datacenter}

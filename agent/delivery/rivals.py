@@ -135,13 +135,8 @@ def age_of(agent: Agent, name: str, ident: str) -> float | None:
 
 def has_changed(agent: Agent, name: str, payload: bytes, clock: int) -> bool:
     """Whether the log has an event of a name with another payload, from a Lamport time on."""
-    feed = agent.cluster.feed
-    for gossiped in (EVENT_PREFIX + name, name):
-        for _, (_, entry) in islice(feed.unexpired(gossiped), MAX_SEEN):
-            if isinstance(entry, UserEvent) and entry.ltime >= clock:
-                if (event := _decoded(entry)) and event.payload != payload:
-                    return True
-    return False
+    recent = (entry for _, entry in _entries(agent, name, MAX_SEEN) if entry.ltime >= clock)
+    return any(event.payload != payload for event in filter(None, map(_decoded, recent)))
 
 
 async def _require_pool(agent: Agent, join_wait: float) -> None:
@@ -213,15 +208,22 @@ async def _with_log(
 
 
 def _logged(agent: Agent, name: str, *, limit: int | None) -> Iterator[tuple[FiredEvent, float]]:
-    """Yield a name's unexpired events with their ages. Handlers take both formats."""
+    """Yield a name's unexpired events with their ages."""
     node = agent.cluster.node
     now = node.local_time
     lag = max(machine_of().clock() - node.driver_time(now), 0.0)  # since the core's last input
     birth = node.event_log.ages.birth(0.0, now)
+    for logged_at, entry in _entries(agent, name, limit):
+        if event := _decoded(entry):
+            yield event, lag + (birth - entry.born if entry.run else now - logged_at)
+
+
+def _entries(agent: Agent, name: str, limit: int | None) -> Iterator[tuple[float, UserEvent]]:
+    """Yield the newest events in each format, since handlers take both, with the times of their logging."""
     for gossiped in (EVENT_PREFIX + name, name):
         for _, (logged_at, entry) in islice(agent.cluster.feed.unexpired(gossiped), limit):
-            if isinstance(entry, UserEvent) and (event := _decoded(entry)):
-                yield event, lag + (birth - entry.born if entry.run else now - logged_at)
+            if isinstance(entry, UserEvent):
+                yield logged_at, entry
 
 
 def _decoded(entry: UserEvent) -> FiredEvent | None:

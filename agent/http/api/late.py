@@ -1,5 +1,7 @@
 """``/v1/internal/late``: the answering side of `agent.delivery.late`."""
 
+import re
+
 from agent.delivery.late import SURVEY_PATH, UNCHANGED_SINCE
 from agent.delivery.rivals import Late, Survey, UninformedError, has_changed, survey
 from agent.delivery.selectors import FILTERS, MEMBER_SELECTORS
@@ -14,6 +16,7 @@ from gossip.wire.retained import EVENT_MAX
 __all__ = ["refuse_if_changed", "routes"]
 
 CHANGED = "another event of this name has just been fired there, so this one was not; try again"
+_CLOCK = re.compile("[0-9]{1,19}")
 
 
 def routes() -> tuple[Route, ...]:
@@ -54,6 +57,5 @@ async def earlier_events(call: Call) -> Reply:
 def refuse_if_changed(call: Call, payload: bytes) -> None:
     """Raise `HttpError` if an agent's request to fire rests on a survey that is out of date."""
     clock = call.get(UNCHANGED_SINCE)
-    if clock.isascii() and clock.isdigit() and len(clock) < 20:
-        if has_changed(call.agent, call.rest, payload, int(clock)):
-            raise HttpError(503, CHANGED)
+    if _CLOCK.fullmatch(clock) and has_changed(call.agent, call.rest, payload, int(clock)):
+        raise HttpError(503, CHANGED)

@@ -30,7 +30,7 @@ async function consume() {
       try {
         if (entry.Kind === "event") {
           const payload = Uint8Array.fromBase64(entry.Payload ?? "");
-          await handle(new TextDecoder("utf-8", { fatal: true }).decode(payload));
+          await handle(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(payload));
         } else {
           console.log("events were lost, and a deploy may be among them");
         }

@@ -1,4 +1,4 @@
-"""The judge: compares what the agents said with what happened. tests/RULES.md lists W1 to W11.
+"""The judge: compares what the agents said with what happened. tests/RULES.md lists W1 to W14.
 
 It must not know the agent, so that it shares no mistake with it.
 """
@@ -26,6 +26,9 @@ class Event:
         possible: the sites at which a request may have fired it.
         confirmed: those that have said so.
         forgotten: those that may have lost its ID before a retry.
+        home: the site of its first request. A hotfix `is_local` to that.
+        owed: the sites that an answer has promised it to, or that a request without an answer missed.
+        is_undated: it was retried at an agent that had no record of it, where it counts as new.
     """
 
     name: str
@@ -35,6 +38,10 @@ class Event:
     possible: set[str] = field(default_factory=set)
     confirmed: set[str] = field(default_factory=set)
     forgotten: set[str] = field(default_factory=set)
+    home: str = ""
+    is_local: bool = False
+    owed: set[str] = field(default_factory=set)
+    is_undated: bool = False
 
 
 @dataclass
@@ -68,6 +75,7 @@ class Judge:
         unknown: by site, the sites that its server may rightly not know until the next calm.
         blank: the sites whose server has forgotten its peers since the last calm.
         days_at: when days last passed.
+        retired_at: when each site was last retired.
     """
 
     def __init__(self, sites: str, clock: Callable[[], float]) -> None:
@@ -78,6 +86,7 @@ class Judge:
         self.unknown: dict[str, set[str]] = defaultdict(set)
         self.blank: set[str] = set()
         self.days_at = -inf
+        self.retired_at: dict[str, float] = defaultdict(lambda: -inf)
         self._sites = set(sites)
         self._clock = clock
         self._wiped_at: dict[str, float] = defaultdict(lambda: -inf)
@@ -99,11 +108,18 @@ class Judge:
         event = next(one for one in self.events if one.version == version)
         is_new = version not in self.runs[name]
         self.need(is_new or name[0] in event.forgotten, f"W3 {name} runs {version} twice")
+        if event.name == "deploy" and not event.is_undated:
+            undone = [one.version for one in self._newer(event) if self._protects(one, name)]
+            self.need(not undone, f"W12 {version} undoes {undone} at {name}")
         self.runs[name].append(version)
 
-    def asked(self, attempt: Attempt) -> None:
-        """A request begins."""
-        event = attempt.event
+    def asked(self, attempt: Attempt, *, is_retained: bool) -> None:
+        """A request begins, at an agent where its event `is_retained` already or is not."""
+        event, site = attempt.event, attempt.agent[0]
+        if event.home:
+            has_record = site in event.confirmed and self._remembers(site, event)
+            event.is_undated |= site != event.home or not (has_record or is_retained)
+        event.home = event.home or site
         event.forgotten |= {site for site in event.possible if not self._remembers(site, event)}
         if event.name == "deploy":
             self._last_deployment = attempt
@@ -117,6 +133,9 @@ class Judge:
             may_have_fired = result["ID"] or "may have been fired" in result["Error"]
             if may_have_fired and site not in attempt.cut_off:
                 event.possible.add(site)
+            if result.get("Owed"):
+                self.need(event.name == "deploy", f"W8 {event.version} is owed to {site}")
+                self.owe(attempt, self._sites if site == "*" else {site})
         # Nothing was sent to the unlisted sites under "*", and their list has a timeout of its own.
         if any("no answer" in error for site, error in attempt.errors.items() if site != "*"):
             wait = float(event.options.partition("wait=")[2].removesuffix("s") or 10)
@@ -124,6 +143,27 @@ class Judge:
             self.need(took > wait - 0.1, f"W9 {event.version} is given up after {took:.1f} s")
         if attempt.status == 200:
             self._judge_success(attempt)
+
+    def owe(self, attempt: Attempt, sites: Collection[str]) -> None:
+        """A deployment may reach these sites later, and has to if its home keeps it."""
+        attempt.event.possible.update(sites)
+        if attempt.agent[0] == attempt.event.home:
+            attempt.event.owed.update(set(sites) - {attempt.event.home})
+
+    def settled(self, event: Event, site: str, state: str, *, is_retained_there: bool) -> None:
+        """After a calm, home still retains an event, and shows this `state` for a site."""
+        has_arrived = is_retained_there or event.version in self.runs[f"{site}1"]
+        has_rival = bool(self._newer(event))
+        is_lost = (
+            self._last_wipe(event.home) > event.at
+        )  # the debt may have been on that disk alone
+        is_told = state in {"skipped", "withdrawn"}
+        is_right = has_arrived or (has_rival and state == "fired") or is_told or is_lost
+        self.need(is_right and state != "owed", f"W13 {site} lacks {event.version}: {state!r}")
+        is_retired = self.retired_at[site] > event.at
+        self.need(
+            has_rival or is_retired or not is_told, f"W13 {event.version} is {state} in {site}"
+        )
 
     def retained(self, attempt: Attempt, ids: Mapping[str, Sequence[str]]) -> None:
         """After a deployment, the sites that took it retain these events."""
@@ -190,7 +230,16 @@ class Judge:
         if last and last.results.get(name[0], {}).get("Retained"):
             deployed = [version for version in runs if version.startswith("deploy")]
             version = last.event.version
-            self.need(deployed[-1:] == [version], f"W6 {name} ran {deployed}, not {version} last")
+            rightful = {version, *(one.version for one in self._newer(last.event))}
+            is_last = bool(deployed) and deployed[-1] in rightful
+            self.need(is_last, f"W6 {name} ran {deployed}, not {version} last")
+
+    def _newer(self, event: Event) -> list[Event]:
+        return [one for one in self.events if one.name == event.name and one.at > event.at]
+
+    def _protects(self, newer: Event, name: str) -> bool:
+        """Whether a machine has run an event, and its site's server can know that."""
+        return newer.version in self.runs[name] and self._wiped_at[f"{name[0]}0"] < newer.at
 
     def _remembers(self, site: str, event: Event) -> bool:
         """Whether a site can still find the ID of an event in a log."""

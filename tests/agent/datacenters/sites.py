@@ -30,6 +30,7 @@ __all__ = ["Sites", "new_sites"]
 
 DISTANCE = 0.04
 """Seconds from one site to another."""
+MASTER = "master"
 
 
 @contextmanager
@@ -39,7 +40,11 @@ def new_sites(story: Story) -> Iterator[Sites]:
     with new_fleet(record) as fleet, asyncio.Runner(loop_factory=lambda: fleet.loop) as runner:
         _configure(fleet, story)
         sites = Sites(fleet, runner)
-        with patch("agent.watches.script.run_program", sites.handle):
+        with (
+            patch("agent.watches.script.run_program", sites.handle),
+            # TLS is out of reach in virtual time.
+            patch("agent.forward.forwarder.may_send_token", lambda _: story.has_acls),
+        ):
             sites.run(fleet.listen())
             try:
                 yield sites
@@ -67,6 +72,12 @@ def _configure(fleet: Fleet, story: Story) -> None:
             "advertise_addr": ip,
             "retry_join": (ips[f"{name[0]}0"], ips[f"{name[0]}1"]),
         }
+    for site, error in zip(story.sites, story.clock_errors, strict=False):
+        fleet.clock_errors |= {f"{site}0": error, f"{site}1": error}
+    for name in story.names if story.has_acls else ():
+        # A late event must not use the agent's own token, which may do anything.
+        fleet.own_settings[name] |= {"acl_datacenter": name[0], "acl_token": MASTER}
+        fleet.own_settings[name] |= {"acl_master_token": MASTER} if name[1] == "0" else {}
     seeds = tuple(ips[f"{site}0"] for site in story.sites)
     for site in story.sites:
         fleet.own_settings[f"{site}0"] |= {

@@ -58,6 +58,7 @@ class Stage:
         self._grace = max(story.lan_grace, story.wan_grace)
         self._cut: set[str] = set()
         self._soon: tuple[Any, ...] = ()
+        self._requests: list[asyncio.Task[Any]] = []
         sites.on_run = self.judge.ran
 
     def take(self, kind: str, *arguments: object) -> None:
@@ -123,6 +124,7 @@ class Stage:
     def retire(self, at: str, site: str, options: str = "") -> None:
         """``gossip force-leave -wan`` removes the server of a site."""
         self._excuse(self._story.sites, site)
+        self.judge.retired_at[site] = self.fleet.now
         self.sites.request(f"{at}0", "PUT", f"/v1/agent/force-leave/{site}0.{site}?wan=1&{options}")
 
     def fire(self, at: str, name: str, options: str = "receipts=handled") -> Attempt:
@@ -133,7 +135,21 @@ class Stage:
 
     def retry(self, at: str, back: int = 0) -> Attempt:
         """Repeat the request of the last event, or of the one that is `back` places before it."""
-        return self._send(self.judge.events[-1 - back :][0], at)
+        events = [one for one in self.judge.events if not one.is_local]
+        return self._send(events[-1 - back :][0], at)
+
+    def hang_up(self) -> None:
+        """The client of the current request goes away. This is a step for `soon`."""
+        while self._requests:
+            self._requests.pop().cancel()
+
+    def hotfix(self, at: str, options: str) -> None:
+        """Deploy a new version in one site only."""
+        event = Event("deploy", f"deploy{len(self.judge.events)}", options, self.fleet.now)
+        event.home, event.is_local, event.possible = at[0], True, {at[0]}
+        self.judge.events.append(event)
+        target = f"/v1/event/fire/deploy?id={_id_of(event)}&{options}"
+        self.sites.request(at, "PUT", target, event.version.encode())
 
     def rotate(self, site: str) -> None:
         """Rotate the key, unless that may rightly lock out a member that nobody knows of."""
@@ -171,6 +187,30 @@ class Stage:
             self.judge.need(failed == self._cut_off(site), f"W4 {site} misses {sorted(failed)}")
         self.judge.alarmed(self.fleet.inbox[before:], ())
 
+    def owe_with_token(self, home: str, far: str, fate: str) -> None:
+        """After a calm, a deployment with a token misses a site. It arrives only if that is ``kept``."""
+        self.calm()
+        token = str(uuid.uuid5(uuid.NAMESPACE_DNS, f"token {len(self.judge.events)}"))
+        for site in self._story.sites:
+            for ident, policy in (("anonymous", "read"), (token, "write")):
+                body = {"ID": ident, "Rules": f'event "deploy" {{ policy = "{policy}" }}'}
+                self.sites.request(f"{site}0", "PUT", "/v1/acl/update", json.dumps(body).encode())
+        self.cut(home, far)
+        event = self.fire(f"{home}1", "deploy", f"token={token}&wait=3s").event
+        event.owed.clear()  # this step judges it
+        if fate == "revoked":
+            self.sites.request(f"{far}0", "PUT", f"/v1/acl/destroy/{token}")
+        elif fate != "kept":
+            self.down(f"{home}1", "kill")
+        if fate == "sender restarts":
+            self.start(f"{home}1")
+        self.heal()
+        self.wait(VERDICT_TIME)
+        has_run = event.version in self.judge.runs[f"{far}1"]
+        found = has_run, self._states(event, f"{home}0").get(far)
+        right = (True, "fired") if fate == "kept" else (False, "skipped")
+        self.judge.need(found == right, f"W14 the token is {fate}, and {far} has {found}")
+
     def calm(self) -> None:
         """Everything is repaired, and has to work again."""
         judge = self.judge
@@ -190,10 +230,38 @@ class Stage:
         judge.need(not alarms, f"W5 no end of {alarms}")
         judge.need(self._is_whole(), "W4 the servers do not all see each other")
         judge.calmed()
+        self._judge_late_events()
         for site in self._story.sites:
             attempt = self.fire(f"{site}1", "job")
             is_plain = attempt.status == 200 and "Warning" not in attempt.answer
             judge.need(is_plain, f"W4 {site} cannot fire everywhere")
+
+    def _judge_late_events(self) -> None:
+        for event in self.judge.events:
+            owed, event.owed = event.owed, set()
+            if owed and self._is_retained(event, f"{event.home}1"):
+                states = self._states(event, f"{event.home}1")
+                self.judge.need(
+                    states == self._states(event, f"{event.home}0"),
+                    f"W13 the agents of {event.home} disagree about {event.version}",
+                )
+                for site in sorted(owed):
+                    state = states.get(site, "")
+                    self.covered[f"debt: {state or 'none'}"] += 1
+                    is_there = self._is_retained(event, f"{site}0")
+                    self.judge.settled(event, site, state, is_retained_there=is_there)
+
+    def _listed(self, event: Event, at: str) -> list[dict[str, Any]]:
+        status, body = self.sites.request(at, "GET", "/v1/event/retained")
+        events = json.loads(body)["Events"] if status == 200 else []
+        return [one for one in events if one["ID"] == _id_of(event)]
+
+    def _is_retained(self, event: Event, at: str) -> bool:
+        return bool(self._listed(event, at))
+
+    def _states(self, event: Event, at: str) -> dict[str, str]:
+        debts = (one.get("Datacenters", {}) for one in self._listed(event, at))
+        return {site: debt["State"] for by_site in debts for site, debt in by_site.items()}
 
     def _is_whole(self) -> bool:
         sites = self._story.sites
@@ -220,12 +288,16 @@ class Stage:
 
     def _send(self, event: Event, at: str) -> Attempt:
         fleet = self.fleet
-        ident = uuid.uuid5(uuid.NAMESPACE_DNS, event.version)
+        ident = _id_of(event)
         retain = "&retain" if event.name == "deploy" else ""
         target = f"/v1/event/fire/{event.name}?dc=*&id={ident}&{event.options}{retain}"
+        is_retained = bool(retain and event.home) and self._is_retained(event, at)
         attempt = Attempt(event, at, fleet.now, self._cut_off(at[0]))
-        self.judge.asked(attempt)
-        request = fleet.loop.create_task(fleet.request(at, "PUT", target, event.version.encode()))
+        self.judge.asked(attempt, is_retained=is_retained)
+        payload = event.version.encode()
+        request = fleet.loop.create_task(
+            fleet.request(at, "PUT", target, payload, on_sent=self._requests.append)
+        )
         is_disturbed = bool(self._soon)
         if is_disturbed:
             seconds, *step = self._soon
@@ -238,6 +310,8 @@ class Stage:
             attempt.answer = json.loads(body)
         elif is_disturbed:  # the agent may have died halfway
             event.possible.update(self._story.sites)
+            if retain and at in fleet.running and self.judge.up_since[at] <= attempt.at:
+                self.judge.owe(attempt, self._story.sites)  # only its client has gone
         told = (*attempt.results, attempt.errors, attempt.answer.get("Receipts"))
         fleet.note(f"  {event.version}: {attempt.status} {told if attempt.answer else body!r}")
         self.covered[f"event: status {attempt.status}"] += 1
@@ -256,3 +330,7 @@ class Stage:
                 events = self.sites.get(agent, "/v1/event/retained")["Events"]
                 ids[site] = [one["ID"] for one in events]
         return ids
+
+
+def _id_of(event: Event) -> str:
+    return str(uuid.uuid5(uuid.NAMESPACE_DNS, event.version))

@@ -36,7 +36,7 @@ FAULTS = {
     "a late retry splits in silence": (
         "W10",
         Story([CUT, DEPLOY, HEAL, DEPLOY, ("retry", "e1", 1), ("retry", "w0", 1)]),
-        ("agent.http.api.fire_everywhere._compare_retained", lambda *_: None),
+        ("agent.http.api.fire_retained._compare_retained", lambda *_: None),
     ),
     "the wait needs receipts": (
         "W9",

@@ -196,13 +196,23 @@ class Fleet:
         await self._on(name, self._running[name].agent.reload())
 
     async def request(
-        self, name: str, method: str, target: str, body: bytes = b""
+        self,
+        name: str,
+        method: str,
+        target: str,
+        body: bytes = b"",
+        *,
+        on_sent: Callable[[asyncio.Task[Answer]], None] = lambda _: None,
     ) -> tuple[int, bytes]:
-        """Return the status and body of an HTTP response. The status is 0 if the agent is gone."""
+        """Return the status and body of an HTTP response. The status is 0 if the agent is gone.
+
+        To hang up, cancel the task that `on_sent` gets.
+        """
         process = self._running.get(name)
         if process is None or not process.is_serving or self.loop.machines[name].down:
             return 0, b"connection refused"
         response = self._on(name, process.request(method, target, body))
+        on_sent(response)
         await asyncio.wait([response])
         if response.cancelled() or not process.is_serving:
             return 0, b"connection closed"

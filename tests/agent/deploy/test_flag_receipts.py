@@ -3,6 +3,7 @@
 import pytest
 
 from gossip.calls.reports import Reports
+from gossip.view.member_index import MemberIndex
 
 pytestmark = pytest.mark.slow
 
@@ -75,6 +76,22 @@ def test_a_failed_member_may_have_a_handler(readers):
     retain(readers, "-where=app=web")
     readers.machines.kill("db")
     readers.machines.until(lambda: readers.machines.members("web-1")["db"] == "failed")
+
+    assert HOLDS not in readers.gossip("receipts -where=app=web deploy", status=2)
+
+
+def test_a_member_that_reboots_may_have_a_handler(readers):
+    readers.start("db", tags={"app": "db"}, expect_back=600.0)
+    retain(readers, "-where=app=web")
+    readers.machines.stop("db")
+
+    assert HOLDS not in readers.gossip("receipts -where=app=web deploy", status=2)
+
+
+def test_a_member_of_serf_may_have_a_handler(readers, monkeypatch):
+    readers.start("serf", tags={"app": "db"})
+    retain(readers, "-where=app=web")
+    monkeypatch.setattr(MemberIndex, "capable", lambda _: ["web-1", "web-2"])
 
     assert HOLDS not in readers.gossip("receipts -where=app=web deploy", status=2)
 

@@ -12,7 +12,8 @@ event cancels the debt, and there is at most one for each name, selector and dat
 
 Each agent of home stores all debts in ``events/debts``. A change travels as a *note*: a Consul event
 that selects nobody, with the debts under a key that no client can set. Notes can be merged in any
-order. When a member joins or returns, it may lack some, so one of the agents repeats them all.
+order. A member that joins or returns may lack some, so one of the agents then repeats them all. A quick
+rebuild of a machine shows as no join, so they are also repeated now and then while anything is owed.
 """
 
 import asyncio
@@ -189,7 +190,8 @@ class Debts:
         if news := self._take(debts):
             for debt in news:
                 _log_change(debt)
-            await self._send(news)
+            events = dict.fromkeys((debt.name, debt.id) for debt in news)
+            await self._send([debt for key in events for debt in self.of(*key).values()])
             await self._file.written()
 
     def read(self, event: UserEvent) -> None:
@@ -199,12 +201,12 @@ class Debts:
             debts = from_data(_Note, json.loads(codec.raw(fields, _KEY.encode()))).debts
             self._take(debts)
             if any(self.of(one.name, one.id).get(one.datacenter, one) != one for one in debts):
-                self.note_join()  # its sender has missed an outcome
+                self.want_notes()  # its sender has missed an outcome
             else:
                 self._to_repeat.difference_update(debts)
 
-    def note_join(self) -> None:
-        """Note that a member has joined or returned."""
+    def want_notes(self) -> None:
+        """Have the notes repeated soon, because a member may lack some."""
         if self._debts:
             self._to_repeat = set(self._all())
             self._is_wanted.set()
@@ -275,7 +277,7 @@ class Debts:
             self._file.rewrite()
 
     async def repeat_notes(self) -> None:
-        """Repeat the notes after a join, unless another agent is first. It runs until cancelled."""
+        """Repeat the notes when they are wanted, unless another agent is first. It runs until cancelled."""
         while True:
             await self._is_wanted.wait()
             self._is_wanted.clear()

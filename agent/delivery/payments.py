@@ -42,6 +42,8 @@ log = logging.getLogger(__name__)
 
 PAUSE = 2.0
 """Seconds between attempts."""
+REPEAT_INTERVAL = 300.0
+"""Seconds between repeats of the notes while anything is owed."""
 TIMEOUT = 8.0
 """Seconds for each request."""
 AT_ONCE = 16
@@ -49,7 +51,7 @@ AT_ONCE = 16
 REFUSAL_PATIENCE = 30.0
 """Seconds for which a token must be refused. Just after a cut, a server may be unable to look it up."""
 LISTING_TIME = 120.0
-"""Seconds after its start by which a server has heard from the other datacenters' servers."""
+"""Seconds after its start by which a server without seeds has been found by other datacenters."""
 CANNOT_TAKE = "its servers run Consul or an earlier release"
 
 type _Owed = tuple[RetainedEvent, Debt]
@@ -77,6 +79,7 @@ class Payments:
 
     async def run(self) -> None:
         """Pay until cancelled. Without a debt there is no timer."""
+        repeated_at = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._news.clear()
@@ -84,8 +87,12 @@ class Payments:
                     self._denied_at.clear()
                     self._errors.clear()
                     await self._news.wait()
+                    repeated_at = time.monotonic()
                     continue
                 await asyncio.sleep(PAUSE)
+                if time.monotonic() > repeated_at + REPEAT_INTERVAL:
+                    repeated_at = time.monotonic()
+                    self._debts.want_notes()
                 if self._agent.config.server:
                     await self._follow_datacenters()
                 for datacenter in sorted({debt.datacenter for _, debt in self._ours()}):
@@ -111,7 +118,8 @@ class Payments:
         """Name the datacenters that no server had listed, and end the debts to retired ones."""
         agent = self._agent
         targets = targets_of(agent)
-        is_whole = not targets["Warning"] and agent.cluster.internals.reports.uptime > LISTING_TIME
+        is_settled = agent.cluster.internals.reports.uptime > LISTING_TIME
+        is_whole = not targets["Warning"] and (is_settled or len(targets["Datacenters"]) > 1)
         changes: list[Debt] = []
         for _, debt in self._debts.retained(State.OWED):
             if debt.datacenter == UNLISTED:

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlencode
 lazy from collections.abc import Collection, Iterable
 
-from agent.delivery.debts import UNLISTED, Debt, State
+from agent.delivery.debts import Debt, State
 from agent.delivery.late import (
     SURVEY_PATH,
     UNCHANGED_SINCE,
@@ -171,8 +171,6 @@ class Retaining:
         if not (missed or known) or has_error or self._call.own_token or not self._is_held():
             return
         reached = [name for name, result in results.items() if result["ID"] and name != own]
-        if UNLISTED in known and UNLISTED not in missed:
-            reached.append(UNLISTED)  # this request has named them
         changes = [Debt(late.name, late.id, name, State.FIRED) for name in reached]
         if any(map(_has_failure, results.values())):
             owed = (debt for debt in known.values() if debt.state is State.OWED)

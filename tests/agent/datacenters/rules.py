@@ -15,6 +15,10 @@ __all__ = ["Attempt", "Event", "Judge"]
 
 JOIN_TIME = 15.0
 """Seconds after its start by which an agent has met the other one of its site."""
+HANG_UP_TIME = 10.0
+"""Seconds after its start for which a request goes on without its client."""
+AGE_ERROR = 1.0
+"""Seconds by which the age of a late event may be too high, because its messages took time."""
 
 
 @dataclass
@@ -29,6 +33,7 @@ class Event:
         home: the site of its first request. A hotfix `is_local` to that.
         owed: the sites that an answer has promised it to, or that a request without an answer missed.
         is_undated: it was retried at an agent that had no record of it, where it counts as new.
+        open_until: the end of its first request. Another event before that is not newer, but concurrent.
     """
 
     name: str
@@ -42,6 +47,7 @@ class Event:
     is_local: bool = False
     owed: set[str] = field(default_factory=set)
     is_undated: bool = False
+    open_until: float = inf
 
 
 @dataclass
@@ -109,7 +115,8 @@ class Judge:
         is_new = version not in self.runs[name]
         self.need(is_new or name[0] in event.forgotten, f"W3 {name} runs {version} twice")
         if event.name == "deploy" and not event.is_undated:
-            undone = [one.version for one in self._newer(event) if self._protects(one, name)]
+            newer = self._newer(event, event.open_until)
+            undone = [one.version for one in newer if self._protects(one, name)]
             self.need(not undone, f"W12 {version} undoes {undone} at {name}")
         self.runs[name].append(version)
 
@@ -125,8 +132,10 @@ class Judge:
             self._last_deployment = attempt
 
     def answered(self, attempt: Attempt) -> None:
-        """A request has ended."""
+        """A request has ended, or its client has hung up."""
         event = attempt.event
+        ends_at = self._clock() if attempt.status else attempt.at + HANG_UP_TIME
+        event.open_until = min(event.open_until, max(ends_at, self._clock()))
         for site, result in attempt.results.items():
             if result["ID"]:
                 event.confirmed.add(site)
@@ -153,10 +162,8 @@ class Judge:
     def settled(self, event: Event, site: str, state: str, *, is_retained_there: bool) -> None:
         """After a calm, home still retains an event, and shows this `state` for a site."""
         has_arrived = is_retained_there or event.version in self.runs[f"{site}1"]
-        has_rival = bool(self._newer(event))
-        is_lost = (
-            self._last_wipe(event.home) > event.at
-        )  # the debt may have been on that disk alone
+        has_rival = bool(self._newer(event, event.at - AGE_ERROR))
+        is_lost = self.has_lost_disk(event)  # the debt may have been on that disk alone
         is_told = state in {"skipped", "withdrawn"}
         is_right = has_arrived or (has_rival and state == "fired") or is_told or is_lost
         self.need(is_right and state != "owed", f"W13 {site} lacks {event.version}: {state!r}")
@@ -164,6 +171,10 @@ class Judge:
         self.need(
             has_rival or is_retired or not is_told, f"W13 {event.version} is {state} in {site}"
         )
+
+    def has_lost_disk(self, event: Event) -> bool:
+        """Whether a machine of an event's home has lost its disk since."""
+        return self._last_wipe(event.home) > event.at
 
     def retained(self, attempt: Attempt, ids: Mapping[str, Sequence[str]]) -> None:
         """After a deployment, the sites that took it retain these events."""
@@ -230,12 +241,13 @@ class Judge:
         if last and last.results.get(name[0], {}).get("Retained"):
             deployed = [version for version in runs if version.startswith("deploy")]
             version = last.event.version
-            rightful = {version, *(one.version for one in self._newer(last.event))}
+            rightful = {version, *(one.version for one in self._newer(last.event, last.event.at))}
             is_last = bool(deployed) and deployed[-1] in rightful
             self.need(is_last, f"W6 {name} ran {deployed}, not {version} last")
 
-    def _newer(self, event: Event) -> list[Event]:
-        return [one for one in self.events if one.name == event.name and one.at > event.at]
+    def _newer(self, event: Event, since: float) -> list[Event]:
+        others = (one for one in self.events if one.name == event.name and one is not event)
+        return [one for one in others if one.at > since]
 
     def _protects(self, newer: Event, name: str) -> bool:
         """Whether a machine has run an event, and its site's server can know that."""

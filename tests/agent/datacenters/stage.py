@@ -242,7 +242,8 @@ class Stage:
             if owed and self._is_retained(event, f"{event.home}1"):
                 states = self._states(event, f"{event.home}1")
                 self.judge.need(
-                    states == self._states(event, f"{event.home}0"),
+                    states == self._states(event, f"{event.home}0")
+                    or self.judge.has_lost_disk(event),
                     f"W13 the agents of {event.home} disagree about {event.version}",
                 )
                 for site in sorted(owed):

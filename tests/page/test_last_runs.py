@@ -164,6 +164,11 @@ async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page,
 
 async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_gives_them(page):
     run = {"State": "handled", "ID": ROLLOUT, "LTime": 9, "Payload": "djI=", "At": ago(60)}
+    debts = {
+        "north": {"State": "fired", "Reason": ""},
+        "south": {"State": "owed", "Reason": ""},
+        "west": {"State": "skipped", "Reason": "<b>superseded</b>"},
+    }
     answer = {
         "Complete": False,
         "Reason": "bad",
@@ -174,7 +179,10 @@ async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_give
             "web-4": {"Right": False, "State": "missing"},
         },
         "Unfinished": {"ID": ROLLOUT, "Payload": "djM=", "Flags": "-batch=2", "Reason": "too slow"},
-        "Retained": [{"Payload": "djE=", "Flags": ""}, {"Payload": "djI=", "Flags": "-where=a=b"}],
+        "Retained": [
+            {"Payload": "djE=", "Flags": ""},
+            {"Payload": "djI=", "Flags": "-where=a=b", "Datacenters": debts},
+        ],
         "Ahead": ["web-1"],
         "Warnings": ["A file was damaged."],
     }
@@ -188,7 +196,7 @@ async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_give
             f"It stopped: too slow. Its ID is {ROLLOUT}, and its options are -batch=2",
             "Warning. A file was damaged.",
             "Retained for all members: v1",
-            "Retained for -where=a=b: v2",
+            "Retained for -where=a=b: v2Still owed to south.Skipped in west: <b>superseded</b>.",
             "The newest event is not retained",
         ):
             await shows(page, "#runs-result", text)

@@ -26,7 +26,7 @@ from tests.agent.incidents.record import DAY, Record
 lazy from tests.agent.datacenters.story import Story
 lazy from tests.agent.incidents.fleet import Fleet
 
-__all__ = ["Sites", "new_sites"]
+__all__ = ["MASTER", "Sites", "new_sites"]
 
 DISTANCE = 0.04
 """Seconds from one site to another."""

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from tests.agent.datacenters.__main__ import main
+from tests.agent.datacenters.sites import MASTER
 from tests.agent.datacenters.stage import new_stage, play
 from tests.agent.datacenters.story import Story
 
@@ -14,6 +15,7 @@ CUT = ("cut", "e", "w")
 HEAL = ("heal",)
 JOB = ("fire", "e1", "job")
 DEPLOY = ("fire", "e1", "deploy")
+HOTFIX = ("hotfix", "w1", "retain=false")
 REBUILT = [CUT, ("down", "e0", "wipe"), ("start", "e0"), ("wait", 20)]
 BOTH_REBOOT = [("down", "w0", "stop"), ("down", "e0", "stop"), ("start", "e0"), ("wait", 5)]
 
@@ -22,7 +24,7 @@ NO_DOUBT = ("agent.pools.wan.WanPool.may_miss_datacenters", False)
 FAULTS = {
     "the kernel resends": (
         "W8",
-        Story([CUT, DEPLOY]),
+        Story([CUT, JOB]),
         ("agent.forward.post.drop_unsent_at_close", lambda _: None),
     ),
     "an awaited site is omitted": ("W1", Story([*BOTH_REBOOT, JOB], one_seed=True), NOT_RETURNING),
@@ -35,8 +37,28 @@ FAULTS = {
     "a rebuilt server rotates": ("W11", Story([*REBUILT, ("rotate", "e")]), NO_DOUBT),
     "a late retry splits in silence": (
         "W10",
-        Story([CUT, DEPLOY, HEAL, DEPLOY, ("retry", "e1", 1), ("retry", "w0", 1)]),
+        Story([CUT, DEPLOY, ("hotfix", "e1", "retain"), HEAL, ("retry", "e1")]),
         ("agent.http.api.fire_retained._compare_retained", lambda *_: None),
+    ),
+    "a debt undoes a hotfix": (
+        "W12",
+        Story([CUT, DEPLOY, HOTFIX, HEAL]),
+        ("agent.delivery.payments.rival_in", lambda *_: ""),
+    ),
+    "a retry after a hang-up undoes a hotfix": (
+        "W12",
+        Story([CUT, ("soon", 1, "hang_up"), DEPLOY, ("wait", 15), HOTFIX, HEAL, ("retry", "e1")]),
+        ("agent.http.api.fire_retained.age_of", lambda *_: None),
+    ),
+    "a debt is never paid": (
+        "W13",
+        Story([CUT, DEPLOY]),
+        ("agent.delivery.payments.Payments._ours", lambda _: []),
+    ),
+    "a late event has the agent's token": (
+        "W14",
+        Story([("owe_with_token", "e", "w", "sender dies")], has_acls=True),
+        ("agent.delivery.debts.Debts.token_for", lambda *_: MASTER),
     ),
     "the wait needs receipts": (
         "W9",
@@ -51,6 +73,20 @@ FAULTS = {
 @pytest.mark.parametrize("seed", range(1, 17))
 def test_no_rule_is_broken(seed):
     assert main([f"-seed={seed}"]) == 0
+
+
+@pytest.mark.search(seed=[2])
+@pytest.mark.any_seed
+@pytest.mark.parametrize("seed", range(1, 17))
+def test_no_rule_is_broken_by_late_events(seed):
+    assert main([f"-seed={seed}", "-with=late"]) == 0
+
+
+@pytest.mark.search(seed=[1])
+@pytest.mark.any_seed
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_no_rule_is_broken_by_tokens(seed):
+    assert main([f"-seed={seed}", "-with=tokens"]) == 0
 
 
 @pytest.mark.parametrize("fault", FAULTS)

@@ -182,6 +182,15 @@ def test_later_node_runs_the_retained_event(tmp_path):
 
 
 @pytest.mark.system
+def test_included_plan_deploys_to_a_site_that_was_cut_off(tmp_path):
+    require_machines()
+
+    done = simulate(tmp_path, "cluster", "deploy-to-sites")
+
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.system
 def test_included_plan_deploys_to_its_zone_only(tmp_path):
     require_machines()
 

@@ -425,6 +425,23 @@ class Internals:
                 return max(self.timeline.since_local(at), by_date, *by_leaves)
         return inf
 
+    def with_ages(self, name: str) -> Iterator[tuple[UserEvent, float]]:
+        """Yield the unexpired events of a gossiped name, newest first, with the least age of each.
+
+        Unlike `age_of`, this trusts no date. Do not await in between.
+        """
+        node = self._pool.node
+        now = node.event_log.ages.birth(0.0, node.local_time)
+        now += self.timeline.since_local(node.local_time)
+        for _, (at, entry) in self._pool.feed.unexpired(name):
+            if isinstance(entry, UserEvent):
+                yield entry, now - entry.born if entry.run else self.timeline.since_local(at)
+
+    @property
+    def has_new_log(self) -> bool:
+        """Whether the event log knows of no earlier start, as on a new disk."""
+        return not self._pool.node.event_log.entries.starts
+
     def incarnation_of(self, name: str) -> int:
         """Return the incarnation of a live member; 0 if it is unknown."""
         record = self._pool.node.membership.table.get(name)

@@ -1,7 +1,7 @@
 """Which datacenters have yet to get a retained event that was fired for all of them.
 
 If a datacenter gives no answer to ``?dc=*&retain``, the caller's datacenter, the event's *home*, owes
-it the event. That is a *debt*. `agent.delivery.payments` pays it, and this module only keeps the books:
+it the event. That is a *debt*. `agent.datacenters.payments` pays it, and this module only keeps the books:
 
     owed --> fired        the other datacenter has the event
          --> withdrawn    home no longer wants it there
@@ -252,17 +252,24 @@ class Debts:
     async def follow(self) -> None:
         """Tell the listeners of changes, and drop the debts of former events. It runs until cancelled."""
         followers = self._cluster.internals.retained_events.followers
-        followers.append(self._changed)
-        try:
-            while True:
+        while True:
+            while not self._debts:
                 self._changed.clear()
-                if self._debts:
-                    self._drop_needless()
-                    for listener in self._listeners:
-                        listener()
                 await self._changed.wait()
-        finally:
-            followers.remove(self._changed)
+            followers.append(self._changed)
+            try:
+                await self._follow_retained()
+            finally:
+                followers.remove(self._changed)
+
+    async def _follow_retained(self) -> None:
+        """Return when no debt is left."""
+        while self._debts:
+            self._changed.clear()
+            self._drop_needless()
+            for listener in self._listeners:
+                listener()
+            await self._changed.wait()
 
     def _drop_needless(self) -> None:
         table = self._cluster.internals.retained_events.table

@@ -4,10 +4,10 @@ A client's ``/v1/event/fire?dc=*`` asks a server through this route. So it is lo
 unlike the rest of ``/v1/catalog``.
 """
 
+from agent.datacenters.targets import FOR_EVENT, targets_of
 from agent.http.access import OPEN
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.query import consistency
-from agent.pools.targets import FOR_EVENT, targets_of
 
 __all__ = ["routes"]
 

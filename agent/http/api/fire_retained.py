@@ -1,6 +1,6 @@
 """What ``?dc=*&retain`` adds to `agent.http.api.fire_everywhere`.
 
-    before each datacenter   a retry must not undo a newer event there; see `agent.delivery.late`
+    before each datacenter   a retry must not undo a newer event there; see `agent.datacenters.late`
     after all answers        the datacenters must retain the same event, or the answer says that they do not
     at the very end          a datacenter without an answer is owed the event; see `agent.delivery.debts`
 
@@ -14,8 +14,7 @@ from typing import Any
 from urllib.parse import urlencode
 lazy from collections.abc import Collection, Iterable
 
-from agent.delivery.debts import Debt, State
-from agent.delivery.late import (
+from agent.datacenters.late import (
     SURVEY_PATH,
     UNCHANGED_SINCE,
     Dated,
@@ -24,14 +23,15 @@ from agent.delivery.late import (
     superseded,
     target_of,
 )
-from agent.delivery.rivals import Late, age_of, has_changed, survey
+from agent.datacenters.rivals import Late, age_of, has_changed, survey
+from agent.delivery.debts import Debt, State
 from agent.events.firing import JOIN_SHARE
 from agent.events.retained import flags_of
 from agent.forward.messages import Answer
 from agent.http.api.fire_elsewhere import again
 from agent.http.api.fire_options import event_selector
 from gossip.errors import GossipError
-lazy from agent.delivery.rivals import Survey
+lazy from agent.datacenters.rivals import Survey
 lazy from agent.events.firing import FireOptions
 lazy from agent.http.endpoint import Call
 lazy from gossip.consul_events import FiredEvent
@@ -60,7 +60,7 @@ class Retaining:
         self._agent = call.agent
         self._late = Late(event.name, event.id, event.payload, event_selector(call))
         self._payload = payload
-        self._clock = call.agent.cluster.node.event_clock.time
+        self._clock = call.agent.cluster.internals.event_time
         self._fired_at: float | None = None  # on the loop's clock, if this is a retry
         self._retained: dict[str, _Retained] = {}
         self._ours: Survey | None = None

@@ -1,9 +1,9 @@
-"""``/v1/internal/late``: the answering side of `agent.delivery.late`."""
+"""``/v1/internal/late``: the answering side of `agent.datacenters.late`."""
 
 import re
 
-from agent.delivery.late import SURVEY_PATH, UNCHANGED_SINCE
-from agent.delivery.rivals import Late, Survey, UninformedError, has_changed, survey
+from agent.datacenters.late import SURVEY_PATH, UNCHANGED_SINCE
+from agent.datacenters.rivals import Late, Survey, UninformedError, has_changed, survey
 from agent.delivery.selectors import FILTERS, MEMBER_SELECTORS
 from agent.events.firing import JOIN_GRACE, JOIN_SHARE
 from agent.http.access import in_path, writes

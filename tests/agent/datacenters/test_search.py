@@ -43,7 +43,7 @@ FAULTS = {
     "a debt undoes a hotfix": (
         "W12",
         Story([CUT, DEPLOY, HOTFIX, HEAL]),
-        ("agent.delivery.payments.rival_in", lambda *_: ""),
+        ("agent.datacenters.payments.rival_in", lambda *_: ""),
     ),
     "a retry after a hang-up undoes a hotfix": (
         "W12",
@@ -53,7 +53,7 @@ FAULTS = {
     "a debt is never paid": (
         "W13",
         Story([CUT, DEPLOY]),
-        ("agent.delivery.payments.Payments._ours", lambda _: []),
+        ("agent.datacenters.payments.Payments._ours", lambda _: []),
     ),
     "a late event has the agent's token": (
         "W14",

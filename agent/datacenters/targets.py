@@ -14,7 +14,7 @@ __all__ = ["FOR_EVENT", "Targets", "read_targets", "targets_of"]
 
 FOR_EVENT = "for-event"
 FIRST_LATE = "0.10.0"
-"""The first release that takes late events; see `agent.delivery.late`."""
+"""The first release that takes late events; see `agent.datacenters.late`."""
 MISSES_SEED = (
     "A seed in the server's retry_join_wan has not answered, so its datacenter did not get "
     "this event. If that datacenter is retired, remove the seed."

@@ -24,13 +24,13 @@ from agent.pools.seeds import FOUND_WITHIN
 from gossip.calls.reports import NoReport
 from gossip.consul_events import EVENT_PREFIX, fired_event
 from gossip.errors import GossipError, WireError
-from gossip.events import MemberStatus, UserEvent
+from gossip.events import MemberStatus
 from gossip.system.machine import machine_of
 from gossip.wire.report import Question, Report
 lazy from agent.agent import Agent
 lazy from gossip.aio import Cluster
 lazy from gossip.consul_events import FiredEvent
-lazy from gossip.events import Member
+lazy from gossip.events import Member, UserEvent
 lazy from gossip.wire.retained import EventSelector, RetainedEvent
 
 __all__ = ["Late", "Seen", "Survey", "UninformedError", "age_of", "has_changed", "survey"]
@@ -97,7 +97,7 @@ async def survey(agent: Agent, late: Late, join_wait: float = 0.0) -> Survey:
     """Ask this agent's log, its retained events and all live members. Raise `UninformedError`."""
     await _require_pool(agent, join_wait)
     cluster = agent.cluster
-    clock = cluster.node.event_clock.time
+    clock = cluster.internals.event_time
     members = _selected(cluster.members(), late.selector)
     alive = (one.name for one in members if one.status is MemberStatus.ALIVE)
     reports = await cluster.internals.reports.ask_all(alive, Question(late.name, late.id))
@@ -135,7 +135,7 @@ def age_of(agent: Agent, name: str, ident: str) -> float | None:
 
 def has_changed(agent: Agent, name: str, payload: bytes, clock: int) -> bool:
     """Whether the log has an event of a name with another payload, from a Lamport time on."""
-    recent = (entry for _, entry in _entries(agent, name, MAX_SEEN) if entry.ltime >= clock)
+    recent = (entry for entry, _ in _entries(agent, name, MAX_SEEN) if entry.ltime >= clock)
     return any(event.payload != payload for event in filter(None, map(_decoded, recent)))
 
 
@@ -148,9 +148,8 @@ async def _require_pool(agent: Agent, join_wait: float) -> None:
 
 def _may_be_found(cluster: Cluster) -> bool:
     """A server that has lost its disk knows no member at first, until its clients find it again."""
-    is_first_start = not cluster.node.event_log.entries.starts
     is_young = cluster.internals.reports.uptime < FOUND_WITHIN
-    return is_first_start and is_young and not cluster.internals.has_joined
+    return cluster.internals.has_new_log and is_young and not cluster.internals.has_joined
 
 
 def _selected(members: list[Member], selector: EventSelector) -> list[Member]:
@@ -209,21 +208,15 @@ async def _with_log(
 
 def _logged(agent: Agent, name: str, *, limit: int | None) -> Iterator[tuple[FiredEvent, float]]:
     """Yield a name's unexpired events with their ages."""
-    node = agent.cluster.node
-    now = node.local_time
-    lag = max(machine_of().clock() - node.driver_time(now), 0.0)  # since the core's last input
-    birth = node.event_log.ages.birth(0.0, now)
-    for logged_at, entry in _entries(agent, name, limit):
+    for entry, age in _entries(agent, name, limit):
         if event := _decoded(entry):
-            yield event, lag + (birth - entry.born if entry.run else now - logged_at)
+            yield event, age
 
 
-def _entries(agent: Agent, name: str, limit: int | None) -> Iterator[tuple[float, UserEvent]]:
-    """Yield the newest events in each format, since handlers take both, with the times of their logging."""
+def _entries(agent: Agent, name: str, limit: int | None) -> Iterator[tuple[UserEvent, float]]:
+    """Yield the newest events in each format, since handlers take both."""
     for gossiped in (EVENT_PREFIX + name, name):
-        for _, (logged_at, entry) in islice(agent.cluster.feed.unexpired(gossiped), limit):
-            if isinstance(entry, UserEvent):
-                yield logged_at, entry
+        yield from islice(agent.cluster.internals.with_ages(gossiped), limit)
 
 
 def _decoded(entry: UserEvent) -> FiredEvent | None:

@@ -15,8 +15,7 @@ lazy from collections.abc import Iterable
 
 from agent.acl.rights import ANONYMOUS, AclError, Need
 from agent.config.rule_language import Policy
-from agent.delivery.debts import UNLISTED, State
-from agent.delivery.late import (
+from agent.datacenters.late import (
     SURVEY_PATH,
     UNCHANGED_SINCE,
     Dated,
@@ -26,10 +25,11 @@ from agent.delivery.late import (
     superseded,
     target_of,
 )
-from agent.delivery.rivals import Late, age_of, survey
+from agent.datacenters.rivals import Late, age_of, survey
+from agent.datacenters.targets import targets_of
+from agent.delivery.debts import UNLISTED, State
 from agent.logs.lines import Value
 from agent.model.entries import DENIED
-from agent.pools.targets import targets_of
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 lazy from agent.agent import Agent

@@ -13,10 +13,10 @@ from typing import NamedTuple
 from urllib.parse import quote, urlencode
 lazy from collections.abc import Collection
 
-from agent.delivery.rivals import Survey
+from agent.datacenters.rivals import Survey
 from gossip.errors import GossipError
 from gossip.system.records import from_data
-lazy from agent.delivery.rivals import Late
+lazy from agent.datacenters.rivals import Late
 
 __all__ = [
     "SURVEY_PATH",

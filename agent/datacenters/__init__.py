@@ -1,0 +1,1 @@
+"""Events for other datacenters: which ones there are, and how a retained event reaches them late."""

@@ -43,6 +43,7 @@ OURS = frozenset(
         "/v1/event/stream",
         "/v1/internal/acl",
         "/v1/internal/late/",
+        "/v1/internal/history/datacenters",
         "/v1/internal/overview/catalog",
         "/v1/internal/overview/wan",
         "/v1/internal/rollout/plan/",

@@ -53,8 +53,8 @@ class Monitor:
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks, lambda: self.watches)
         self.reporter: Reporter | None = None
-        self.incidents = Tracker(agent, self._tasks)
         self.links = Links(agent.forwarder, self._tasks)
+        self.incidents = Tracker(agent, self._tasks, self.links)
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http

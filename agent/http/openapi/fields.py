@@ -91,6 +91,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Retained": "The events that were retained in that time, except those in `Rollouts`.",
         "Events": "User events, counted by name and minute of arrival.",
         "EventsSince": "`Events` is complete from this time on.",
+        "Warning": "At a client, why no server has given the incidents of other datacenters.",
     },
     "Rollout": {
         "Flags": "The rollout's options.",

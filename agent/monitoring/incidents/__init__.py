@@ -1,6 +1,7 @@
 """The history: groups failures into incidents, lists routine changes, and stores both in a file.
 
-This package knows nothing of HTTP, and sends nothing to other agents.
+This package serves no HTTP, and sends no entry to other agents. A client only reads the incidents of
+other datacenters from a server; see `agent/monitoring/incidents/borrowed.py`.
 
 Every agent keeps its own history, because a central monitor could be the machine that fails. The
 price is that agents must agree on who notifies. The path of an incident:

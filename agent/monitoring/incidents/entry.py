@@ -89,6 +89,9 @@ class Entry:
         away: the seconds for which each restarted member was away. Release 0.9.1 kept none.
         servers: those that are listed while there is no leader. They are not stored.
         is_of_workers: it has the joins, leaves or restarts of members that are all known to be workers.
+        port: for a datacenter that is unreachable rather than lost, the port that took no requests.
+        event: with `event_id`, the event that the datacenter `subject` has skipped.
+        cause: why it has skipped that event.
     """
 
     id: str
@@ -116,6 +119,10 @@ class Entry:
     away: dict[str, float] = field(default_factory=dict)
     servers: "tuple[ListedServer, ...]" = ()
     is_of_workers: bool = False
+    port: int = 0
+    event: str = ""
+    event_id: str = ""
+    cause: str = ""
 
     @property
     def is_lockout(self) -> bool:

@@ -26,9 +26,17 @@ SLICE = 64
 
 
 async def listed(
-    tracker: Tracker, since: float, shows: Callable[[str], bool] | None, member: str = ""
+    tracker: Tracker,
+    since: float,
+    shows: Callable[[str], bool] | None,
+    member: str = "",
+    *,
+    only: Callable[[Entry], bool] = lambda _entry: True,
 ) -> list[Incident]:
-    """Return the entries that reach past `since`, oldest first. Gaps concern every `member`."""
+    """Return the entries that reach past `since`, oldest first. Gaps concern every `member`.
+
+    `only` selects among the entries as they are stored.
+    """
     entries, horizon = [], tracker.ledger.horizon
     if since < horizon.entries:
         key = identify(Kind.NOT_SEEN, horizon.entries)
@@ -42,7 +50,7 @@ async def listed(
             await asyncio.sleep(0)
     own = tracker.own if shows is None or shows(tracker.own) else HIDDEN
     incidents = []
-    for entry in _rolled_up(sorted(entries, key=lambda one: one.start)):
+    for entry in _rolled_up(sorted(filter(only, entries), key=lambda one: one.start)):
         incidents.append(describe(entry, own, tracker.now()))
         if len(incidents) % SLICE == 0:
             await asyncio.sleep(0)

@@ -5,13 +5,16 @@ from datetime import UTC, datetime
 from typing import Any
 lazy from collections.abc import Callable
 
+from agent.decode import DecodeError
 from agent.monitoring.incidents.entry import Entry, identify
-from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.listed_servers import redacted
 from gossip.stories import HIDDEN, redact
-lazy from agent.monitoring.incidents.incident import Incident
+lazy from agent.decode import Body
 
-__all__ = ["has_member", "narrowed", "render", "timestamp"]
+__all__ = ["has_member", "narrowed", "parse_rendered", "render", "timestamp"]
+
+_LISTED_WITHOUT_MEMBERS = frozenset({Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER, Kind.SKIPPED})
 
 
 def render(incident: Incident) -> dict[str, Any]:
@@ -32,6 +35,31 @@ def render(incident: Incident) -> dict[str, Any]:
     }
 
 
+def parse_rendered(body: Body) -> Incident:
+    """Read what another agent has made with `render`. Raises `DecodeError`."""
+    end, ending = body.text("End"), body.text("Ending")
+    try:
+        return Incident(
+            body.text("ID"),
+            Kind(body.text("Kind")),
+            body.text("Pool"),
+            body.texts("Members"),
+            _unix_time(body.text("Start")),
+            _unix_time(end) if end else None,
+            body.text("Text"),
+            body.text("Reason"),
+            body.text("Next"),
+            ending=Ending(ending) if ending else None,
+            unreachable=body.texts("Unreachable"),
+        )
+    except ValueError, OverflowError:
+        raise DecodeError("an entry of the history is malformed") from None
+
+
+def _unix_time(text: str) -> float:
+    return datetime.fromisoformat(text).astimezone(UTC).timestamp()
+
+
 def timestamp(at: float) -> str:
     """Return a Unix time in RFC 3339."""
     moment = datetime.fromtimestamp(at, UTC)
@@ -49,7 +77,7 @@ def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> 
     if entry.is_lockout:
         return _narrowed_lockout(entry, shows)
     members = {name: entry.members[name] for name in filter(shows, entry.members)}
-    if not members and entry.kind not in {Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER}:
+    if not members and entry.kind not in _LISTED_WITHOUT_MEMBERS:
         return []
     copy = replace(entry, members=members, down=entry.down & members.keys())
     if member and members and not entry.kind.is_incident:
@@ -70,7 +98,8 @@ def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> 
             copy.subject = HIDDEN
         whole = len(entry.members), entry.side, entry.left_behind
         is_partial = (len(members), copy.side, copy.left_behind) != whole
-        if is_partial or not members:  # a guess of a hidden name could be checked against the ID
+        # A guess of a hidden name could be checked against the ID. That of a skip has no member's.
+        if (is_partial or not members) and entry.kind is not Kind.SKIPPED:
             copy.id = identify(entry.kind, entry.number, entry.start)
         if entry.kind is Kind.PARTITION or (is_partial and entry.kind is not Kind.MISSING):
             copy.count = 0

@@ -62,6 +62,7 @@ CASES = [
     Case("HEAD agent/monitor", "agent:read"),
     Case("GET agent/overview", "agent:read"),
     Case("GET agent/history", "agent:read"),
+    Case("GET internal/history/datacenters", "known"),
     *(Case(f"GET internal/overview/{part}", "known") for part in ("catalog", "wan")),
     Case("GET agent/agreement", "agent:read"),
     Case("HEAD agent/stream?of=overview", "agent:read"),

@@ -220,6 +220,7 @@ METHODS = {
     "/v1/operator/autopilot/health": "GET,HEAD",
     "/v1/operator/raft/configuration": "GET,HEAD",
     "/v1/internal/late/": "PUT",
+    "/v1/internal/history/datacenters": "GET,HEAD",
     "/v1/internal/overview/catalog": "GET,HEAD",
     "/v1/internal/overview/wan": "GET,HEAD",
     "/v1/internal/rollout/plan/": "GET,HEAD",

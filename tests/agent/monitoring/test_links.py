@@ -88,7 +88,7 @@ async def test_the_first_look_names_the_closed_port_below_local_problems():
         assert [problem["State"] for problem in problems] == ["critical", "datacenter"]
 
 
-async def test_probes_are_rare_delay_nothing_open_no_incident_and_see_the_repair():
+async def test_probes_are_rare_delay_nothing_open_no_early_incident_and_see_the_repair():
     async with site("one", "dc1") as one, site("far", "dc2") as far:
         await join_wan(far, one)
         times, clock = hang(far), asyncio.get_running_loop().time

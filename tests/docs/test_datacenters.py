@@ -89,6 +89,7 @@ state_is lost
 {prints(top, lost)}
 once shows '"west" is lost' '! sudo gossip event -datacenter=west flush-cache'
 once shows 'Run this on a server: east-1' 'sudo gossip history'
+before_long 30 shows 'Datacenter west is lost' 'sudo gossip history'
 link 1
 state_is alive
 ran east-2 'v1 v2 v3'; ran west-2 'v1 v2'

@@ -6,11 +6,11 @@ it never changes a command's output or status.
 
 from contextlib import suppress
 
-from agent.commands.support.servers import UNREADABLE, read_agent
+from agent.commands.support.servers import UNREADABLE, is_client, read_agent, run_on_server
 from agent.flags import suggest
 lazy from agent.commands.support.client import Client
 
-__all__ = ["datacenters_of", "no_path_hint"]
+__all__ = ["datacenters_of", "local_history_hint", "no_path_hint"]
 
 _NOT_OURS = "has live servers, but they take no requests from ours, as genuine Consul's never do"
 _NO_PATH_CAUSES = {
@@ -23,6 +23,14 @@ _NO_PATH_CAUSES = {
     "leaderless": _NOT_OURS,
 }
 """By the datacenter's state in the overview."""
+
+
+def local_history_hint(client: Client) -> str:
+    """At a client, say that the history lacks the servers of other datacenters, if there are any."""
+    if is_client(client) and datacenters_of(client)[1]:
+        limit = "A client lists outages of other datacenters, but not of their single servers."
+        return f"{limit} {run_on_server(client)}"
+    return ""
 
 
 def no_path_hint(client: Client, name: str) -> str:

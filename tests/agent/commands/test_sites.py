@@ -26,7 +26,7 @@ def test_a_client_names_a_live_server_for_the_wan_pool(fake, gossip, command, co
 
 
 @pytest.mark.parametrize("states", [{}, {"west": "lost"}])
-def test_the_history_of_a_client_lacks_other_datacenters(fake, gossip, states):
+def test_the_history_of_a_client_lacks_the_servers_of_other_datacenters(fake, gossip, states):
     stage(fake, **states)
     fake.answer(
         "/v1/agent/history",

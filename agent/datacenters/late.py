@@ -19,6 +19,7 @@ from gossip.system.records import from_data
 lazy from agent.datacenters.rivals import Late
 
 __all__ = [
+    "CHECKSUM",
     "SURVEY_PATH",
     "UNCHANGED_SINCE",
     "Dated",
@@ -26,11 +27,13 @@ __all__ = [
     "replacement_in",
     "rival_in",
     "superseded",
+    "survey_target",
     "target_of",
 ]
 
 SURVEY_PATH = "/v1/internal/late/"
 """Release 0.9.9 answers 404 there."""
+CHECKSUM = "checksum"
 UNCHANGED_SINCE = "unchanged-since"
 """The parameter that has the clock. It counts only in a request that an agent has made."""
 
@@ -49,6 +52,11 @@ def target_of(path: str, late: Late, parameters: dict[str, object]) -> str:
         selectors | {"id": late.id} | parameters, doseq=True, errors="surrogateescape"
     )
     return f"{path}{quote(late.name, safe='', errors='surrogateescape')}?{query}"
+
+
+def survey_target(late: Late, parameters: dict[str, object]) -> str:
+    """Return the target of the first request."""
+    return target_of(SURVEY_PATH, late, parameters | {CHECKSUM: late.checksum})
 
 
 def read_survey(body: bytes) -> Survey:

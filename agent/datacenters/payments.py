@@ -16,13 +16,13 @@ lazy from collections.abc import Iterable
 from agent.acl.rights import ANONYMOUS, AclError, Need
 from agent.config.rule_language import Policy
 from agent.datacenters.late import (
-    SURVEY_PATH,
     UNCHANGED_SINCE,
     Dated,
     read_survey,
     replacement_in,
     rival_in,
     superseded,
+    survey_target,
     target_of,
 )
 from agent.datacenters.rivals import Late, age_of, survey
@@ -179,8 +179,8 @@ class Payments:
     async def _offer(self, event: RetainedEvent, debt: Debt) -> Debt:
         """Return how a debt ends. Raise `GossipError` if it does not end now."""
         agent = self._agent
-        late = Late(event.name, event.id, event.payload, event.selector)
-        theirs = read_survey(await self._ask(debt, target_of(SURVEY_PATH, late, _at(debt)), late))
+        late = Late.of(event.name, event.id, event.payload, event.selector)
+        theirs = read_survey(await self._ask(debt, "GET", survey_target(late, _at(debt))))
         age = age_of(agent, event.name, event.id)
         if theirs.is_retained:
             return debt.ended(State.FIRED)
@@ -200,7 +200,8 @@ class Payments:
             return debt.ended(State.SKIPPED, superseded(debt.datacenter, rival))
         await self._authorize(debt)
         options = {"retain": "", "serf": "false", UNCHANGED_SINCE: theirs.clock}
-        await self._ask(debt, target_of("/v1/event/fire/", late, _at(debt) | options), late)
+        target = target_of("/v1/event/fire/", late, _at(debt) | options)
+        await self._ask(debt, "PUT", target, event.payload)
         return debt.ended(State.FIRED)
 
     async def _authorize(self, debt: Debt) -> None:
@@ -210,17 +211,17 @@ class Payments:
             if not rights.grants(Need("event", Policy.WRITE, debt.name)):
                 raise AclError(DENIED)
 
-    async def _ask(self, debt: Debt, target: str, late: Late) -> bytes:
+    async def _ask(self, debt: Debt, method: str, target: str, body: bytes = b"") -> bytes:
         """Return the body of a good answer."""
         try:
             answer = await self._agent.forwarder.request(
                 debt.datacenter,
-                "PUT",
+                method,
                 target,
-                late.payload,
+                body,
                 token=self._debts.token_for(debt),
                 deadline=asyncio.get_running_loop().time() + TIMEOUT,
-                from_client=not target.startswith(SURVEY_PATH),  # `block_endpoints` applies
+                from_client=method == "PUT",  # `block_endpoints` applies to the fire
             )
         except GossipError as error:
             raise _UnreachedError(str(error)) from None

@@ -13,24 +13,26 @@ The agent's log gives true ages, but reaches back only so far. The members' last
 each by one clock. The date of a retained event needs two clocks, so it is used only without those.
 """
 
+from base64 import b64decode
 from itertools import islice
 from typing import NamedTuple
 lazy from collections.abc import Collection, Iterator
 
 from agent.delivery.answers import NOT_JOINED
-from agent.delivery.retries import has_other_payload
 from agent.delivery.selectors import Selector, SelectorError
 from agent.pools.seeds import FOUND_WITHIN
 from gossip.calls.reports import NoReport
 from gossip.consul_events import EVENT_PREFIX, fired_event
 from gossip.errors import GossipError, WireError
 from gossip.events import MemberStatus
+from gossip.retained.table import checksum_of
 from gossip.system.machine import machine_of
 from gossip.wire.report import Question, Report
 lazy from agent.agent import Agent
 lazy from gossip.aio import Cluster
 lazy from gossip.consul_events import FiredEvent
 lazy from gossip.events import Member, UserEvent
+lazy from gossip.wire.report import Run
 lazy from gossip.wire.retained import EventSelector, RetainedEvent
 
 __all__ = ["Late", "Seen", "Survey", "UninformedError", "age_of", "has_changed", "survey"]
@@ -44,12 +46,21 @@ class UninformedError(GossipError):
 
 
 class Late(NamedTuple):
-    """The event about which a survey asks."""
+    """The event about which a survey asks. `checksum` is that of its payload."""
 
     name: str
     id: str
-    payload: bytes
+    checksum: int
     selector: EventSelector
+
+    @classmethod
+    def of(cls, name: str, ident: str, payload: bytes, selector: EventSelector) -> Late:
+        """Describe an event."""
+        return cls(name, ident, checksum_of(payload), selector)
+
+    def differs(self, payload: bytes) -> bool:
+        """Whether it has another payload than this one."""
+        return checksum_of(payload) != self.checksum
 
 
 class Seen(NamedTuple):
@@ -107,7 +118,7 @@ async def survey(agent: Agent, late: Late, join_wait: float = 0.0) -> Survey:
     table = cluster.internals.retained_events.table
     for entry in table.events(late.name):
         if entry.id not in seen:
-            is_rival = entry.payload != late.payload and _overlaps(entry, late, members)
+            is_rival = late.differs(entry.payload) and _overlaps(entry, late, members)
             seen[entry.id] = Seen(entry.id, entry.ltime, _since(entry), is_rival)
     seen = await _with_log(agent, late, members, seen)
     held = table.get((late.name, late.selector))
@@ -176,9 +187,17 @@ def _from_runs(reports: Collection[Report | NoReport], late: Late) -> Iterator[S
         if isinstance(report, Report):
             for run in filter(None, (report.last, report.asked)):
                 ident = run.rollout or run.id
-                is_other = run.payload is None or has_other_payload(run, late.payload)
                 age = max(report.now - run.at, 0.0)
-                yield Seen(ident, run.age, age, is_other and ident != late.id)
+                yield Seen(ident, run.age, age, ident != late.id and _may_differ(run, late))
+
+
+def _may_differ(run: Run, late: Late) -> bool:
+    """A run may lack its payload, or keep only the start of one that is too long to be retained."""
+    try:
+        payload = b64decode(run.payload or "")
+    except ValueError:
+        return True
+    return run.payload is None or len(payload) != run.size or late.differs(payload)
 
 
 async def _with_log(
@@ -197,8 +216,8 @@ async def _with_log(
         if event.node_filter not in overlaps:
             overlaps[event.node_filter] = len(await sender.excluded(event, members)) < len(members)
         ident = event.rollout.id if event.rollout else first_of.get(event.id, event.id)
-        is_held = held is not None and held.id == ident and held.payload != late.payload
-        is_rival = is_held or (event.payload != late.payload and overlaps[event.node_filter])
+        is_held = held is not None and held.id == ident and late.differs(held.payload)
+        is_rival = is_held or (late.differs(event.payload) and overlaps[event.node_filter])
         earlier = found.get(ident)
         if earlier is None or not earlier.is_rival:
             ltime = event.rollout.age if event.rollout else event.ltime

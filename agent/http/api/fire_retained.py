@@ -15,13 +15,12 @@ from urllib.parse import urlencode
 lazy from collections.abc import Collection, Iterable
 
 from agent.datacenters.late import (
-    SURVEY_PATH,
     UNCHANGED_SINCE,
     Dated,
     read_survey,
     rival_in,
     superseded,
-    target_of,
+    survey_target,
 )
 from agent.datacenters.rivals import Late, age_of, has_changed, survey
 from agent.delivery.debts import Debt, State
@@ -58,7 +57,8 @@ class Retaining:
     def __init__(self, call: Call, event: FiredEvent, payload: str | None) -> None:
         self._call = call
         self._agent = call.agent
-        self._late = Late(event.name, event.id, event.payload, event_selector(call))
+        self._event = event
+        self._late = Late.of(event.name, event.id, event.payload, event_selector(call))
         self._payload = payload
         self._clock = call.agent.cluster.internals.event_time
         self._fired_at: float | None = None  # on the loop's clock, if this is a retry
@@ -86,8 +86,8 @@ class Retaining:
         """Return further parameters for the request to a datacenter, or the answer in its place."""
         if self._fired_at is None or self._knows_repeats(datacenter):
             return {}
-        target = target_of(SURVEY_PATH, self._late, {"dc": datacenter, "wait": wait})
-        answer = await again(self._call, "PUT", target, is_ours=True)
+        target = survey_target(self._late, {"dc": datacenter, "wait": wait})
+        answer = await again(self._call, "GET", target, is_ours=True)
         if answer.status != 200:
             return {} if answer.status == 404 else answer  # 0.9.9 takes any retry
         try:
@@ -140,8 +140,8 @@ class Retaining:
 
     def _may_have_crossed(self) -> bool:
         """Of two events that arrive in opposite orders, one gets to the other's home in its request."""
-        late = self._late
-        return not self._is_held() or has_changed(self._agent, late.name, late.payload, self._clock)
+        name, payload = self._event.name, self._event.payload
+        return not self._is_held() or has_changed(self._agent, name, payload, self._clock)
 
     async def _differ(self, datacenters: Iterable[str]) -> bool:
         end = asyncio.get_running_loop().time() + COMPARE_WAIT
@@ -185,7 +185,7 @@ class Retaining:
     def _is_held(self) -> bool:
         late = self._late
         held = self._agent.cluster.internals.retained_events.table.get((late.name, late.selector))
-        return held is not None and (held.id, held.payload) == (late.id, late.payload)
+        return held is not None and held.id == late.id and not late.differs(held.payload)
 
 
 def _has_failure(result: dict[str, Any]) -> bool:

@@ -2,21 +2,20 @@
 
 import re
 
-from agent.datacenters.late import SURVEY_PATH, UNCHANGED_SINCE
+from agent.datacenters.late import CHECKSUM, SURVEY_PATH, UNCHANGED_SINCE
 from agent.datacenters.rivals import Late, Survey, UninformedError, has_changed, survey
 from agent.delivery.selectors import FILTERS, MEMBER_SELECTORS
 from agent.events.firing import JOIN_GRACE, JOIN_SHARE
-from agent.http.access import in_path, writes
+from agent.http.access import in_path, reads
 from agent.http.api.fire_options import event_selector, read_selection, wait_of
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from gossip.system.records import to_data
-from gossip.wire.retained import EVENT_MAX
 
 __all__ = ["refuse_if_changed", "routes"]
 
 CHANGED = "another event of this name has just been fired there, so this one was not; try again"
-_CLOCK = re.compile("[0-9]{1,19}")
+_NUMBER = re.compile("[0-9]{1,20}")
 
 
 def routes() -> tuple[Route, ...]:
@@ -24,12 +23,10 @@ def routes() -> tuple[Route, ...]:
     return (
         Route(
             SURVEY_PATH,
-            Methods.UPDATE,
+            Methods.READ,
             earlier_events,
-            writes("event", in_path),
+            reads("event", in_path),
             forwards=Forwards.DATACENTER,
-            max_body=EVENT_MAX,
-            repeatable=True,
             waits=_wait,
             combines=(*FILTERS, *MEMBER_SELECTORS),
         ),
@@ -41,9 +38,10 @@ def _wait(call: Call) -> float:
 
 
 async def earlier_events(call: Call) -> Reply:
-    """Tell another datacenter which events a late retained one would replace here. It changes nothing."""
+    """Tell another datacenter which events a late retained one would replace here."""
     read_selection(call)
-    late = Late(call.rest, call.get("id"), await call.read_body(EVENT_MAX), event_selector(call))
+    checksum = int(call.get(CHECKSUM)) if _NUMBER.fullmatch(call.get(CHECKSUM)) else 0
+    late = Late(call.rest, call.get("id"), checksum, event_selector(call))
     agent = call.agent
     held = agent.cluster.internals.retained_events.table.get((late.name, late.selector))
     if held and held.id == late.id and agent.user_events.sender.logged(late.name, late.id):
@@ -57,5 +55,5 @@ async def earlier_events(call: Call) -> Reply:
 def refuse_if_changed(call: Call, payload: bytes) -> None:
     """Raise `HttpError` if an agent's request to fire rests on a survey that is out of date."""
     clock = call.get(UNCHANGED_SINCE)
-    if _CLOCK.fullmatch(clock) and has_changed(call.agent, call.rest, payload, int(clock)):
+    if _NUMBER.fullmatch(clock) and has_changed(call.agent, call.rest, payload, int(clock)):
         raise HttpError(503, CHANGED)

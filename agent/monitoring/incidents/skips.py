@@ -23,9 +23,8 @@ class SkippedEntries:
     def __init__(self, debts: Debts, entries: OpenEntries) -> None:
         self._debts = debts
         self._entries = entries
-        self._resumed = {
-            entry.id for entry in entries.of(Kind.SKIPPED)
-        }  # not listed since the start
+        # The stored entries that the list has not had since this start.
+        self._resumed = {entry.id for entry in entries.of(Kind.SKIPPED)}
 
     def update(self, now: float, *, has_caught_up: bool) -> None:
         """Open and end entries. Until it `has_caught_up`, an agent that has started may lack skips."""

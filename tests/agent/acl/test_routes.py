@@ -107,7 +107,7 @@ CASES = [
     Case("PUT agent/query/load", "event:write"),
     Case("PUT event/fire/deploy", "event:write"),
     Case("GET event/receipts/deploy", "event:read"),
-    Case("PUT internal/late/deploy", "event:write"),
+    Case("GET internal/late/deploy", "event:read"),
     Case("GET internal/rollout/plan/deploy", "node:read"),
     Case("PUT internal/rollout/step/deploy", "event:write", body={"Step": "start", "ID": "1" * 32}),
     *(

@@ -116,6 +116,9 @@ def test_a_hotfix_survives_the_debt_and_the_retry_whatever_the_clocks_say(hotfix
         assert (status, "Owed" in answer["Datacenters"]["w"]) == (502, False)
         assert f"superseded in w by {rival}" in answer["Datacenters"]["w"]["Error"]
         assert world.ran["w1"] == ["hotfix"]
+        world.take(("wait", 10))
+        (told,) = (one for one in world.stage.fleet.inbox if one.kind == "skipped")
+        assert rival in told.text
         assert world.fire("e1", "v2")[0] == 200  # a new ID forces it
         assert world.states() == []
 

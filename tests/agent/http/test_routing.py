@@ -219,7 +219,7 @@ METHODS = {
     "/v1/agent/metrics": "GET,HEAD",
     "/v1/operator/autopilot/health": "GET,HEAD",
     "/v1/operator/raft/configuration": "GET,HEAD",
-    "/v1/internal/late/": "PUT",
+    "/v1/internal/late/": "GET,HEAD",
     "/v1/internal/history/datacenters": "GET,HEAD",
     "/v1/internal/overview/catalog": "GET,HEAD",
     "/v1/internal/overview/wan": "GET,HEAD",

@@ -21,17 +21,18 @@ class Home:
     def __init__(self, machines, monkeypatch):
         self.machines = machines
         self._skips = defaultdict(list)
-        self._listeners = {}
+        self._listeners = defaultdict(list)
         here = machines.fleet.loop.here
         monkeypatch.setattr(Debts, "skips", lambda _: self._skips[here().name])
         monkeypatch.setattr(
-            Debts, "listen", lambda _, callback: self._listeners.update({here().name: callback})
+            Debts, "listen", lambda _, callback: self._listeners[here().name].append(callback)
         )
 
     def tell(self, names, *skips):
         for name in names:
             self._skips[name] = list(skips)
-            self._listeners[name]()
+            for listener in self._listeners[name]:
+                listener()
 
     def messages(self):
         return [one for one in self.machines.fleet.inbox if one.kind == "skipped"]

@@ -94,8 +94,9 @@ def _late_episode(rng: Random, sites: str) -> list[Step]:
         ("days", rng.choice([1, 7])),
     ]
     repair = [("heal",), ("start", f"{here}0"), ("start", f"{there}0")]
-    retry = [("wait", rng.choice([0, 3, 60])), ("retry", at, rng.choice([0, 0, 1]))]
-    ending = rng.choice([[("calm",)], [*retry, ("calm",)], retry])
+    retry: list[Step] = [("wait", rng.choice([0, 3, 60])), ("retry", at, rng.choice([0, 0, 1]))]
+    endings: list[list[Step]] = [[("calm",)], [*retry, ("calm",)], retry]
+    ending = rng.choice(endings)
     return [obstacle, *hang_up, deploy, *rng.sample(meanwhile, rng.randrange(3)), *repair, *ending]
 
 

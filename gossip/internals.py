@@ -352,7 +352,7 @@ class Internals:
         if entry is None or entry.departed is None:
             return None
         seconds = self.timeline.since_entry(entry)
-        return seconds if seconds <= self._pool.config.tombstone_timeout else None
+        return seconds if seconds <= self._pool.node.members.left_timeout(entry.departed) else None
 
     def age_of_late_end(self, name: str) -> float:
         """Return the seconds since a leave whose news waited during our stall; 0 for any other."""

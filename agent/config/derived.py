@@ -15,6 +15,9 @@ lazy from agent.model.watches import Plan, event_handler_plans
 
 __all__ = ["UncheckedConfig"]
 
+WAN_REAP_TIMEOUT = 72 * 3600.0
+"""Consul's default of ``reconnect_timeout_wan``."""
+
 
 class UncheckedConfig(AgentSettings):
     """The settings and their derived values, which may be invalid. The rules read this class."""
@@ -62,6 +65,18 @@ class UncheckedConfig(AgentSettings):
     def wan_bind(self) -> str:
         """IP address of the WAN pool."""
         return self.serf_wan or self.bind_addr
+
+    @property
+    def wan_reap_timeout(self) -> float:
+        """Seconds until a failed WAN member is reaped, unless `remembers_datacenters` keeps it."""
+        return (
+            WAN_REAP_TIMEOUT if self.reconnect_timeout_wan is None else self.reconnect_timeout_wan
+        )
+
+    @property
+    def remembers_datacenters(self) -> bool:
+        """Whether the WAN pool keeps the servers of a datacenter that has no live one."""
+        return self.reconnect_timeout_wan is None
 
     @property
     def runs_wan(self) -> bool:

@@ -16,8 +16,8 @@ FOR_EVENT = "for-event"
 FIRST_LATE = "0.10.0"
 """The first release that takes late events; see `agent.datacenters.late`."""
 MISSES_SEED = (
-    "A seed in the server's retry_join_wan has not answered, so its datacenter did not get "
-    "this event. If that datacenter is retired, remove the seed."
+    "A seed in the server's retry_join_wan has not answered, so its datacenter may not have got "
+    "this event. If that server is retired, remove the seed."
 )
 
 

@@ -107,9 +107,13 @@ class Federation(NamedTuple):
 def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
     """Describe all datacenters but `own`. Their states are public, as in ``/v1/status/leader``."""
     members, flapping = wan.cluster.members(), wan.history.flapping()
-    # A server that left before this agent started is not listed, but may be expected.
+    # A server that left before this agent started is not listed, but may be expected, or late.
     departed = (departure.member for departure in wan.cluster.internals.departures())
-    members = [*members, *(one for one in departed if _time_left(wan, one) > 0)]
+    is_overdue = wan.absences.is_overdue
+    members = [
+        *members,
+        *(one for one in departed if _time_left(wan, one) > 0 or is_overdue(one.name)),
+    ]
     by_name: dict[str, list[Member]] = {}
     for member in members:
         by_name.setdefault(member.tags.get("dc", ""), []).append(member)
@@ -150,7 +154,7 @@ def _time_left(wan: Pool, server: Member) -> float:
 def with_missed_seeds(federation: Federation, wan: WanPool, *, may_name: bool) -> Federation:
     """Add the silent seed or the refused join that keeps this server from the other datacenters."""
     # The servers of one datacenter meet in the WAN pool too, so none of several is ever alone.
-    if wan.cluster.internals.has_joined and wan.may_miss_datacenters:
+    if wan.cluster.internals.has_joined and wan.misses_all_datacenters:
         federation = federation._replace(is_cut_off=True)
     refusal = wan.seeds.recent_refusal
     if not (federation.is_cut_off and refusal and refusal.dialed):

@@ -100,6 +100,7 @@ class Joiner:
         self._wake = wake
         self._kept: dict[str, bool] = {}  # whether to ignore old events, by seed
         self._calls: list[dict[str, bool]] = []  # the same for each `retry` that still runs
+        self._joined: set[str] = set()  # the configured seeds that have answered a `join`
         self._paced_calls = 0
         self._is_running = self._is_seeking = False
         self._versions = (0, 0)
@@ -159,6 +160,18 @@ class Joiner:
     def misses_seeds_besides(self, addresses: Collection[Address]) -> bool:
         """Like `misses_seeds`, but these addresses do not count."""
         return self._is_seeking and bool(self._seeker.missing(but=addresses))
+
+    def silent_seeds(self, seeds: Iterable[str], *, but: Collection[Address]) -> list[str]:
+        """Return those of the kept seeds that have never answered, and lead to no address in `but`."""
+        unheard = [seed for seed in seeds if seed not in self._joined]
+        if not self._is_seeking:
+            return unheard
+        heard = self._seeker.heard()
+        return [
+            seed
+            for seed in unheard
+            if seed not in heard and not any(at in but for at in self._seeker.addresses([seed]))
+        ]
 
     def why_not_joined(self) -> str:
         """For a node that has met no member: say why it is not a pool of one. Empty if it may be."""
@@ -237,7 +250,12 @@ class Joiner:
         if reached := await self._count_answers(exchanges):
             if problem := self._name_problem():
                 raise JoinError(problem)
-            self.on_reached([exchange.address for exchange in exchanges if exchange.error is None])
+            answered = [exchange.address for exchange in exchanges if exchange.error is None]
+            if configured:
+                self._joined.update(
+                    seed for seed in seeds if not set(lookups[seed].addresses).isdisjoint(answered)
+                )
+            self.on_reached(answered)
             return reached
         raise _join_error(lookups, exchanges)
 
@@ -328,6 +346,7 @@ class Joiner:
     def keep(self, seeds: Iterable[str]) -> None:
         """Stay joined to these seeds instead of the earlier ones."""
         self._kept = dict.fromkeys(seeds, True)
+        self._joined.intersection_update(self._kept)
         self.on_seeds(list(self._kept))
         if self._kept or self._is_seeking:
             self._update_seeds()

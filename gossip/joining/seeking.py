@@ -100,6 +100,7 @@ class Seeker:
         self._on_answer = on_answer
         self._seeds: dict[str, Sequence[Address] | None] = {}  # None until the first lookup
         self._contacts: dict[Address, _Contact] = {}
+        self._heard: set[str] = set()
         self._live: dict[Address, list[str]] = {}  # the names of the live members there
         self._members_version = -1
         self._needs = (False, False, False)
@@ -131,6 +132,11 @@ class Seeker:
             if addresses is not None
             and (not addresses or any(self._is_missing(at) for at in addresses if at not in but))
         ]
+
+    def heard(self) -> set[str]:
+        """Return the seeds of which an address has ever answered, or been that of a live member."""
+        self._note_heard()
+        return set(self._heard)
 
     def errors(self, seeds: Iterable[str]) -> list[str]:
         """Return a line for each address of these seeds that did not answer its last dial."""
@@ -165,6 +171,7 @@ class Seeker:
     def keep(self, seeds: Iterable[str], now: float) -> None:
         """Replace the seeds."""
         self._seeds = {seed: self._seeds.get(seed) for seed in seeds}
+        self._heard.intersection_update(self._seeds)
         self.note({})
         self._hurry(now)
 
@@ -239,6 +246,7 @@ class Seeker:
                 contact.was_live, contact.alias_pause, has_seed = True, 0.0, True
             elif contact.alias_pause:
                 has_seed = True
+        self._note_heard()
         before, self._needs = self._needs, (self.is_alone, self.is_wanting(), not has_seed)
         arisen = [need and not old for need, old in zip(self._needs, before, strict=True)]
         if any(arisen):
@@ -247,6 +255,11 @@ class Seeker:
             for contact in self._contacts.values():
                 if contact.alias_pause < inf:
                     contact.alias_pause = min(contact.alias_pause, ALIAS_PAUSES[0])
+
+    def _note_heard(self) -> None:
+        for seed in self._seeds.keys() - self._heard:
+            if any(at in self.answered or self.is_member(at) for at in self._seeds[seed] or ()):
+                self._heard.add(seed)
 
     def _hurry(self, now: float) -> None:
         self._pause = 1.0

@@ -21,7 +21,14 @@ from gossip.recording.cleaning import MESSAGES, blank, is_look_up, stream_messag
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.queries.incoming import IN_THE_CLEAR, INTERNAL_PREFIX
 from gossip.serf.queries.outgoing import KEY_QUERIES
-from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind, is_worker, tags_of
+from gossip.serf.tags import (
+    DATACENTER_TAG,
+    encode_own_tags,
+    is_capable,
+    is_our_kind,
+    is_worker,
+    tags_of,
+)
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.exchange import TIMED_OUT
 from gossip.wire import serf
@@ -34,7 +41,7 @@ lazy from gossip.recording.format import Effect, Step
 
 __all__ = ["Anonymizer"]
 
-_WORDS = {"", ID_TAG, TIMED_OUT, "_serf_ping", "_serf_conflict", *KEY_QUERIES}
+_WORDS = {"", ID_TAG, DATACENTER_TAG, TIMED_OUT, "_serf_ping", "_serf_conflict", *KEY_QUERIES}
 _VOCABULARY = {"stats", "_stats", "counters", "samples", "_internal", "operation"}
 """Fields whose text is chosen by the core."""
 _ADDRESSES = {"addr", "source_addr", "dest_addr", "target"}

@@ -21,6 +21,7 @@ from gossip.wire.values import decode_tags, encode_tags
 
 __all__ = [
     "BACK_TAG",
+    "DATACENTER_TAG",
     "HOLD_TAG",
     "MARK",
     "UNHEARD",
@@ -42,6 +43,7 @@ BACK_TAG = "gback"
 """``SECONDS`` on a member that returns after a shutdown, and ``SECONDS.KEY`` once it shuts down."""
 HOLD_TAG = "ghold"
 """``SECONDS.END`` on a member in maintenance: the time that is left, and its end as a Unix time."""
+DATACENTER_TAG = "dc"
 UNHEARD = "unheard"
 """The key of a promise to return that a node has stored on a peer's behalf."""
 

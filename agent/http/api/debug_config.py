@@ -82,7 +82,7 @@ def debug_config(monitor: Monitor) -> dict[str, Any]:
         "PrimaryDatacenter": config.datacenter,
         "RPCProtocol": config.protocol,
         "ReconnectTimeoutLAN": format_duration(config.reconnect_timeout),
-        "ReconnectTimeoutWAN": format_duration(config.reconnect_timeout_wan),
+        "ReconnectTimeoutWAN": format_duration(config.wan_reap_timeout),
         "RejoinAfterLeave": config.rejoin_after_leave,
         "RetryJoinIntervalLAN": format_duration(config.retry_interval),
         "RetryJoinIntervalWAN": format_duration(config.retry_interval_wan),

@@ -200,6 +200,7 @@ class Payments:
             return debt.ended(State.SKIPPED, superseded(debt.datacenter, rival))
         await self._authorize(debt)
         options = {"retain": "", "serf": "false", UNCHANGED_SINCE: theirs.clock}
+        options |= {"unambiguous": "true"} if debt.is_unambiguous else {}
         target = target_of("/v1/event/fire/", late, _at(debt) | options)
         await self._ask(debt, "PUT", target, event.payload)
         return debt.ended(State.FIRED)

@@ -79,6 +79,7 @@ class Debt(NamedTuple):
         request: counts the client's requests that have left this debt. A retry opens an ended one again.
         sender: the agent that took the last of those requests.
         has_token: that request had a token, which only the sender's process knows.
+        is_unambiguous: that request had ``?unambiguous``, which each datacenter applies to its members.
     """
 
     name: str
@@ -89,6 +90,7 @@ class Debt(NamedTuple):
     request: int = 0
     sender: str = ""
     has_token: bool = False
+    is_unambiguous: bool = False
 
     def ended(self, state: State, reason: str = "") -> Debt:
         """Return the debt with an outcome."""
@@ -175,15 +177,16 @@ class Debts:
 
     # Changing
 
-    def new(self, name: str, ident: str, datacenters: Iterable[str], token: str) -> list[Debt]:
+    def new(self, like: Debt, datacenters: Iterable[str], token: str) -> list[Debt]:
         """Return the debts of a request that has missed some datacenters, to `record` them at once."""
-        self._tokens[name, ident] = token
-        request = 1 + max((one.request for one in self.of(name, ident).values()), default=0)
-        sender = self._cluster.config.name
-        return [
-            Debt(name, ident, datacenter, request=request, sender=sender, has_token=bool(token))
-            for datacenter in sorted(datacenters)
-        ]
+        self._tokens[like.name, like.id] = token
+        earlier = self.of(like.name, like.id).values()
+        debt = like._replace(
+            request=1 + max((one.request for one in earlier), default=0),
+            sender=self._cluster.config.name,
+            has_token=bool(token),
+        )
+        return [debt._replace(datacenter=name) for name in sorted(datacenters)]
 
     async def record(self, debts: Iterable[Debt]) -> None:
         """Store those debts that are news, and tell the other members."""

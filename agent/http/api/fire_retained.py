@@ -28,7 +28,7 @@ from agent.events.firing import JOIN_SHARE
 from agent.events.retained import flags_of
 from agent.forward.messages import Answer
 from agent.http.api.fire_elsewhere import again
-from agent.http.api.fire_options import event_selector
+from agent.http.api.fire_options import event_selector, truth
 from gossip.errors import GossipError
 lazy from agent.datacenters.rivals import Survey
 lazy from agent.events.firing import FireOptions
@@ -176,7 +176,9 @@ class Retaining:
             owed = (debt for debt in known.values() if debt.state is State.OWED)
             changes += (debt.ended(State.WITHDRAWN, HAS_FAILED) for debt in owed)
         else:
-            changes += agent.debts.new(late.name, late.id, missed, self._call.given_token)
+            is_unambiguous = truth(self._call, "unambiguous", default=False)
+            like = Debt(late.name, late.id, "", is_unambiguous=is_unambiguous)
+            changes += agent.debts.new(like, missed, self._call.given_token)
         await agent.debts.record(changes)
         for name, debt in agent.debts.of(late.name, late.id).items():
             if name in missed and name in results and debt.state is State.OWED:

@@ -185,6 +185,19 @@ def test_a_newer_event_for_other_members_is_no_rival(world):
     assert world.ran["w1"] == ["v2"]
 
 
+@pytest.mark.parametrize(("query", "ran"), [("", []), ("&unambiguous=false", ["v2"])])
+def test_a_word_that_is_ambiguous_only_at_the_far_site_is_refused_there(world, query, ran):
+    for name, role in (("e1", "web"), ("w0", "web"), ("w1", "webdb")):
+        body = json.dumps({"Tags": {"app": role}}).encode()
+        world.stage.sites.request(name, "PUT", "/v1/agent/tags", body)
+    world.take(("wait", 2), CUT)
+    world.owe("e1", "v2", f"{EVERYWHERE}&member-tag=app=web{query}")
+
+    world.repair()
+
+    assert (world.ran["w1"], "is a pattern" in world.states()[0]) == (ran, not ran)
+
+
 def test_a_hotfix_between_the_survey_and_the_fire_is_not_undone(world, monkeypatch):
     world.take(CUT)
     world.owe("e0", "v2")

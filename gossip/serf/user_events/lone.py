@@ -6,13 +6,14 @@ pull tell their age. Serf and Consul cannot pull, so a pool with them gets the g
 
 lazy from collections.abc import Callable
 
+from gossip.events import MemberStatus
 lazy from gossip.events import UserEvent
 lazy from gossip.serf.state import SerfState
 
 __all__ = ["LoneEvents"]
 
 QUEUE_TIME = 2.0
-"""Most seconds for which an event waits in the queue of a member that lists only itself."""
+"""Most seconds for which an event waits in the queue of a member whose peers have all left, if it had any."""
 
 
 class LoneEvents:
@@ -38,7 +39,7 @@ class LoneEvents:
 
     def note_fired(self, event: UserEvent, now: float) -> None:
         """Note an event of ours that was queued for gossip."""
-        if len(self._serf.members) == 1:
+        if self._is_alone():
             if not self._queued:
                 self._serf.membership.timers.call_at(now + QUEUE_TIME, self._withdraw)
             self._queued.append(event)
@@ -49,9 +50,14 @@ class LoneEvents:
             events, self._withdrawn = self._withdrawn, []
             self._spread(events if self._needs_gossip() else [], now)
 
+    def _is_alone(self) -> bool:
+        """A failed member may only be cut off, so the gossip waits for it."""
+        members = self._serf.members
+        return len(members) - members.counts[MemberStatus.LEFT] <= 1
+
     def _withdraw(self, now: float) -> None:
         serf = self._serf
         events, self._queued = self._queued, []
-        if len(serf.members) == 1:
+        if self._is_alone():
             serf.membership.dissemination.events.prune(0, now)
             self._withdrawn = (self._withdrawn + events)[-serf.config.event_buffer :]

@@ -3,6 +3,8 @@
 import pytest
 
 from simulations.campaign.campaign import run_seed
+from simulations.campaign.stories.site import play
+from simulations.campaign.stories.story import story_of
 
 pytestmark = pytest.mark.slow
 
@@ -25,3 +27,8 @@ def test_s8_seed_580_a_poisoned_clock_and_a_crash_sixteen_milliseconds_later() -
 def test_l4_seed_186_no_event_is_due_from_a_serf_node_that_is_a_whole_buffer_behind() -> None:
     """Only its next push/pull levels its clock. Until then, the others drop its events by Serf's rule."""
     assert run_seed(186, 5).violations == []
+
+
+def test_e15_seed_10183_a_member_whose_peers_have_left_gossips_no_old_event() -> None:
+    """A newcomer ran it, moved its stored entry to that date, and ran more after a restart."""
+    assert play(story_of(10183), 10183).violations == []

@@ -11,6 +11,7 @@ import asyncio
 import logging
 import time
 from itertools import groupby
+from math import inf
 lazy from collections.abc import Iterable
 
 from agent.acl.rights import ANONYMOUS, AclError, Need
@@ -34,6 +35,7 @@ from gossip.errors import GossipError
 from gossip.events import MemberStatus
 lazy from agent.agent import Agent
 lazy from agent.delivery.debts import Debt
+lazy from gossip.events import Member
 lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Payments"]
@@ -75,11 +77,11 @@ class Payments:
         self._paying: set[str] = set()
         self._denied_at: dict[Debt, float] = {}
         self._errors: dict[str, str] = {}  # the last that was logged for each datacenter
+        self._informed: tuple[float, list[Member]] = -inf, []  # when, and the servers then
         self._debts.listen(self._news.set)
 
     async def run(self) -> None:
         """Pay until cancelled. Without a debt there is no timer."""
-        repeated_at = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._news.clear()
@@ -87,18 +89,26 @@ class Payments:
                     self._denied_at.clear()
                     self._errors.clear()
                     await self._news.wait()
-                    repeated_at = time.monotonic()
+                    self._informed = time.monotonic(), self._servers()
                     continue
                 await asyncio.sleep(PAUSE)
-                if time.monotonic() > repeated_at + REPEAT_INTERVAL:
-                    repeated_at = time.monotonic()
-                    self._debts.want_notes()
+                self._keep_others_informed()
                 if self._agent.config.server:
                     await self._follow_datacenters()
                 for datacenter in sorted({debt.datacenter for _, debt in self._ours()}):
                     if datacenter not in self._paying:
                         self._paying.add(datacenter)
                         tasks.create_task(self._pay_all(datacenter))
+
+    def _keep_others_informed(self) -> None:
+        """A machine that is rebuilt quickly has lost the debts, and shows at most by its new tags."""
+        at, servers = self._informed
+        if self._servers() != servers or time.monotonic() > at + REPEAT_INTERVAL:
+            self._informed = time.monotonic(), self._servers()
+            self._debts.want_notes()
+
+    def _servers(self) -> list[Member]:
+        return self._agent.servers.lan_members()
 
     def _ours(self) -> list[_Owed]:
         owed = self._debts.retained(State.OWED)

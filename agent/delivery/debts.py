@@ -12,7 +12,7 @@ event cancels the debt, and there is at most one for each name, selector and dat
 
 Each agent of home stores all debts in ``events/debts``. A change travels as a *note*: a Consul event
 that selects nobody, with the debts under a key that no client can set. Notes can be merged in any
-order. A member that joins or returns may lack some, so one of the agents then repeats them all. A quick
+order. A member that joins or returns may lack some, so one of the agents then repeats the unpaid ones. A quick
 rebuild of a machine shows as no join, so they are also repeated now and then while anything is owed.
 """
 
@@ -115,6 +115,10 @@ def _precedence(debt: Debt) -> tuple[bool, int, bool, Debt]:
     return debt.state is State.FIRED, debt.request, debt.state is not State.OWED, debt
 
 
+def _are_paid(debts: Iterable[Debt]) -> bool:
+    return all(debt.state is State.FIRED for debt in debts)
+
+
 class Debts:
     """The debts of this agent's datacenter.
 
@@ -203,15 +207,21 @@ class Debts:
             fields = codec.decode_fields(event.payload, "note")
             debts = from_data(_Note, json.loads(codec.raw(fields, _KEY.encode()))).debts
             self._take(debts)
-            if any(self.of(one.name, one.id).get(one.datacenter, one) != one for one in debts):
-                self.want_notes()  # its sender has missed an outcome
-            else:
-                self._to_repeat.difference_update(debts)
+            self._to_repeat.difference_update(debts)
+            known = {self.of(one.name, one.id).get(one.datacenter, one) for one in debts}
+            self._repeat(known.difference(debts))  # its sender has missed these outcomes
 
     def want_notes(self) -> None:
         """Have the notes repeated soon, because a member may lack some."""
         if self._debts:
-            self._to_repeat = set(self._all())
+            open_ones = (
+                one.values() for one in self._debts.values() if not _are_paid(one.values())
+            )
+            self._repeat(debt for debts in open_ones for debt in debts)
+
+    def _repeat(self, debts: Iterable[Debt]) -> None:
+        self._to_repeat.update(debts)
+        if self._to_repeat:
             self._is_wanted.set()
 
     def _take(self, debts: Iterable[Debt]) -> list[Debt]:
@@ -293,7 +303,9 @@ class Debts:
             self._is_wanted.clear()
             await asyncio.sleep(self._delay())
             debts = (debt for state in State for _, debt in self.retained(state))
-            await self._send([debt for debt in debts if debt in self._to_repeat])
+            wanted = [debt for debt in debts if debt in self._to_repeat]
+            self._to_repeat.clear()
+            await self._send(wanted)
 
     def _delay(self) -> float:
         if self._is_server or self._tokens:

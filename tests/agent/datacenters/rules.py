@@ -30,7 +30,7 @@ class Event:
         possible: the sites at which a request may have fired it.
         confirmed: those that have said so.
         forgotten: those that may have lost its ID before a retry.
-        home: the site of its first request. A hotfix `is_local` to that.
+        home: the site of its first request, which the agent `sender` took. A hotfix `is_local` to that.
         owed: the sites that an answer has promised it to, or that a request without an answer missed.
         is_undated: it was retried at an agent that had no record of it, where it counts as new.
         open_until: the end of its first request. Another event before that is not newer, but concurrent.
@@ -44,6 +44,7 @@ class Event:
     confirmed: set[str] = field(default_factory=set)
     forgotten: set[str] = field(default_factory=set)
     home: str = ""
+    sender: str = ""
     is_local: bool = False
     owed: set[str] = field(default_factory=set)
     is_undated: bool = False
@@ -104,6 +105,13 @@ class Judge:
         if not is_true:
             self.violations.append(f"{violation} (at {self._clock():.1f})")
 
+    def ended(self, name: str) -> None:
+        """An agent ends. If it has not answered a request yet, that request leaves no debt."""
+        del self.up_since[name]
+        for event in self.events:
+            if event.sender == name and self._clock() < event.open_until:
+                event.owed.clear()
+
     def wiped(self, name: str) -> None:
         """A machine has lost its disk."""
         self._wiped_at[name] = self._clock()
@@ -126,7 +134,7 @@ class Judge:
         if event.home:
             has_record = site in event.confirmed and self._remembers(site, event)
             event.is_undated |= site != event.home or not (has_record or is_retained)
-        event.home = event.home or site
+        event.home, event.sender = event.home or site, event.sender or attempt.agent
         event.forgotten |= {site for site in event.possible if not self._remembers(site, event)}
         if event.name == "deploy":
             self._last_deployment = attempt

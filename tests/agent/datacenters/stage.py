@@ -95,7 +95,7 @@ class Stage:
         fleet = self.fleet
         if name not in fleet.running:
             return
-        del self.judge.up_since[name]
+        self.judge.ended(name)
         self.sites.run(fleet.stop(name) if how == "stop" else fleet.kill(name, power=how != "kill"))
         if how == "wipe":
             fleet.disks.wipe(name)

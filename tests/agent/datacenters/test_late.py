@@ -98,6 +98,16 @@ def test_a_site_has_the_event_15_s_after_the_servers_meet(world, absence):
     assert (world.ran["w1"], world.states()) == (["v2"], ["fired"])
 
 
+def test_a_server_that_took_the_request_and_is_rebuilt_at_once_learns_of_its_debt(world):
+    world.take(CUT)
+    world.owe("e0", "v2")
+    world.take(("wait", 3), ("down", "e0", "wipe"))
+
+    world.repair()
+
+    assert world.ran["w1"] == ["v2"]
+
+
 @pytest.mark.parametrize("days", [0, 2])
 @pytest.mark.parametrize(("hotfix", "error"), [("retain", 600.0), ("member=w1", -600.0)])
 def test_a_hotfix_survives_the_debt_and_the_retry_whatever_the_clocks_say(hotfix, error, days):

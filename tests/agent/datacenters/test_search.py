@@ -75,9 +75,9 @@ def test_no_rule_is_broken(seed):
     assert main([f"-seed={seed}"]) == 0
 
 
-@pytest.mark.search(seed=[2])
+@pytest.mark.search(seed=[2, 136])
 @pytest.mark.any_seed
-@pytest.mark.parametrize("seed", range(1, 17))
+@pytest.mark.parametrize("seed", [*range(1, 16), 136])
 def test_no_rule_is_broken_by_late_events(seed):
     assert main([f"-seed={seed}", "-with=late"]) == 0
 

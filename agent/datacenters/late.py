@@ -23,6 +23,7 @@ __all__ = [
     "SURVEY_PATH",
     "UNCHANGED_SINCE",
     "Dated",
+    "DoubtError",
     "read_survey",
     "replacement_in",
     "rival_in",
@@ -36,6 +37,10 @@ SURVEY_PATH = "/v1/internal/late/"
 CHECKSUM = "checksum"
 UNCHANGED_SINCE = "unchanged-since"
 """The parameter that has the clock. It counts only in a request that an agent has made."""
+
+
+class DoubtError(GossipError):
+    """A member may have run a newer event, and does not say."""
 
 
 class Dated(NamedTuple):
@@ -68,7 +73,7 @@ def read_survey(body: bytes) -> Survey:
 
 
 def rival_in(theirs: Survey, dated: Dated) -> str:
-    """Return the ID of the event that a late one would undo, if any. Raise `GossipError` if unknown."""
+    """Return the ID of the event that a late one would undo, if any. Raise `DoubtError`."""
     return theirs.newer(dated.age, dated.older) or _none_in(theirs, dated)
 
 
@@ -84,5 +89,5 @@ def superseded(datacenter: str, rival: str) -> str:
 
 def _none_in(survey: Survey, dated: Dated) -> str:
     if survey.reach is not None and survey.reach < dated.age:
-        raise GossipError("not all members have said which event they ran last")
+        raise DoubtError("not all members have said which event they ran last")
     return ""

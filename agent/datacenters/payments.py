@@ -19,6 +19,7 @@ from agent.config.rule_language import Policy
 from agent.datacenters.late import (
     UNCHANGED_SINCE,
     Dated,
+    DoubtError,
     read_survey,
     replacement_in,
     rival_in,
@@ -52,6 +53,8 @@ AT_ONCE = 16
 """Event names that are offered to one datacenter at a time."""
 REFUSAL_PATIENCE = 30.0
 """Seconds for which a token must be refused. Just after a cut, a server may be unable to look it up."""
+DOUBT_PATIENCE = 300.0
+"""Seconds for which a member that is listed as alive, but is silent, holds an event up."""
 LISTING_TIME = 120.0
 """Seconds after its start by which a server without seeds has been found by other datacenters."""
 CANNOT_TAKE = "its servers run Consul or an earlier release"
@@ -75,7 +78,7 @@ class Payments:
         self._debts = agent.debts
         self._news = asyncio.Event()
         self._paying: set[str] = set()
-        self._denied_at: dict[Debt, float] = {}
+        self._failing_since: dict[Debt, float] = {}
         self._errors: dict[str, str] = {}  # the last that was logged for each datacenter
         self._informed: tuple[float, list[Member]] = -inf, []  # when, and the servers then
         self._debts.listen(self._news.set)
@@ -86,7 +89,7 @@ class Payments:
             while True:
                 self._news.clear()
                 if not self._debts.retained(State.OWED):
-                    self._denied_at.clear()
+                    self._failing_since.clear()
                     self._errors.clear()
                     await self._news.wait()
                     self._informed = time.monotonic(), self._servers()
@@ -171,20 +174,25 @@ class Payments:
 
     async def _pay(self, owed: Iterable[_Owed]) -> None:
         for event, debt in owed:
+            failing_since = self._failing_since.pop(debt, time.monotonic())
             try:
                 ended = await self._offer(event, debt)
             except _RefusedError as error:
                 ended = debt.ended(State.SKIPPED, str(error))
-            except AclError as error:
-                if time.monotonic() < self._denied_since(debt) + REFUSAL_PATIENCE:
+            except (AclError, DoubtError) as error:
+                patience = REFUSAL_PATIENCE if isinstance(error, AclError) else DOUBT_PATIENCE
+                if time.monotonic() < failing_since + patience:
+                    self._failing_since[debt] = failing_since
                     raise
-                has_token = self._debts.token_for(debt)
-                whose = "the request's token" if has_token else "a request without a token"
-                ended = debt.ended(State.SKIPPED, f"{whose} is refused: {error}")
+                ended = debt.ended(State.SKIPPED, self._reason_for(debt, error))
             await self._debts.record([ended])
 
-    def _denied_since(self, debt: Debt) -> float:
-        return self._denied_at.setdefault(debt, time.monotonic())
+    def _reason_for(self, debt: Debt, error: GossipError) -> str:
+        if not isinstance(error, AclError):
+            return str(error)
+        has_token = self._debts.token_for(debt)
+        whose = "the request's token" if has_token else "a request without a token"
+        return f"{whose} is refused: {error}"
 
     async def _offer(self, event: RetainedEvent, debt: Debt) -> Debt:
         """Return how a debt ends. Raise `GossipError` if it does not end now."""

@@ -12,8 +12,8 @@ event cancels the debt, and there is at most one for each name, selector and dat
 
 Each agent of home stores all debts in ``events/debts``. A change travels as a *note*: a Consul event
 that selects nobody, with the debts under a key that no client can set. Notes can be merged in any
-order. A member that joins or returns may lack some, so one of the agents then repeats the unpaid ones. A quick
-rebuild of a machine shows as no join, so they are also repeated now and then while anything is owed.
+order. A member that joins or returns may lack some, so one of the agents then repeats the unpaid
+ones. A quick rebuild shows as no join, so they are also repeated now and then while anything is owed.
 """
 
 import asyncio

@@ -8,6 +8,7 @@ from uuid import uuid4
 
 import pytest
 
+from gossip.calls.reports import NoReport, Reports
 from tests import ROOT
 from tests.agent.datacenters.stage import new_stage
 from tests.agent.datacenters.story import Story
@@ -206,6 +207,27 @@ def test_a_word_that_is_ambiguous_only_at_the_far_site_is_refused_there(world, q
     world.repair()
 
     assert (world.ran["w1"], "is a pattern" in world.states()[0]) == (ran, not ran)
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(60, "fired"), (330, "skipped")])
+def test_a_silent_member_holds_up_an_event_from_before_the_servers_start(
+    world, monkeypatch, seconds, state
+):
+    ask_all = Reports.ask_all
+
+    async def without_w1(self, members, question):
+        return await ask_all(self, members, question) | {"w1": NoReport.SILENT}
+
+    world.take(("down", "w0", "kill"))
+    world.owe("e1", "v2")
+    world.take(("wait", 10))
+    with monkeypatch.context() as patch:
+        patch.setattr(Reports, "ask_all", without_w1)
+        world.repair(seconds)
+        assert world.ran["w1"] == []
+
+    world.take(("wait", 5))
+    assert world.states()[0].startswith(state)
 
 
 def test_a_hotfix_between_the_survey_and_the_fire_is_not_undone(world, monkeypatch):

@@ -438,6 +438,15 @@ class Internals:
                 yield entry, now - entry.born if entry.run else self.timeline.since_local(at)
 
     @property
+    def log_reach(self) -> float:
+        """The seconds for which the event log has the pool's events, as far as it can tell."""
+        config, entries = self._pool.config, self._pool.node.event_log.entries
+        reach = config.event_retention
+        if 2 * entries.size > config.event_log_size:  # it may have had to drop some early
+            reach = min(reach, self.timeline.since_local(entries.retained[0][0]))
+        return min(reach, self.reports.uptime) if self.has_new_log else reach
+
+    @property
     def has_new_log(self) -> bool:
         """Whether the event log knows of no earlier start, as on a new disk."""
         return not self._pool.node.event_log.entries.starts

@@ -17,9 +17,9 @@ lazy from collections.abc import Iterable
 from agent.acl.rights import ANONYMOUS, AclError, Need
 from agent.config.rule_language import Policy
 from agent.datacenters.late import (
-    UNCHANGED_SINCE,
     Dated,
     DoubtError,
+    guard_for,
     read_survey,
     replacement_in,
     rival_in,
@@ -54,9 +54,10 @@ AT_ONCE = 16
 REFUSAL_PATIENCE = 30.0
 """Seconds for which a token must be refused. Just after a cut, a server may be unable to look it up."""
 DOUBT_PATIENCE = 300.0
-"""Seconds for which a member that is listed as alive, but is silent, holds an event up."""
+"""Seconds for which a member that is down or silent holds an event up."""
 LISTING_TIME = 120.0
 """Seconds after its start by which a server without seeds has been found by other datacenters."""
+REPLACED = "the event has just been replaced"
 CANNOT_TAKE = "its servers run Consul or an earlier release"
 
 type _Owed = tuple[RetainedEvent, Debt]
@@ -198,30 +199,36 @@ class Payments:
         """Return how a debt ends. Raise `GossipError` if it does not end now."""
         agent = self._agent
         late = Late.of(event.name, event.id, event.payload, event.selector)
-        theirs = read_survey(await self._ask(debt, "GET", survey_target(late, _at(debt))))
-        age = age_of(agent, event.name, event.id)
+        target = survey_target(late, self._age_of(late), _at(debt))
+        theirs = read_survey(await self._ask(debt, "GET", target))
+        age = self._age_of(late)  # now, so that a slow answer can only add rivals
         if theirs.is_retained:
             return debt.ended(State.FIRED)
-        ours = await survey(agent, late)
-        if age is None or not ours.is_retained:
-            raise GossipError("the event has just been replaced")
+        ours = await survey(agent, late, age)
+        if not ours.is_retained:
+            raise GossipError(REPLACED)
         # An event that is owed there too will follow this one.
         queued = {
             one.id for one in ours.seen if debt.datacenter in self._debts.of(late.name, one.id)
         }
         older = ours.older_than(event.id)
-        if replacement := replacement_in(ours, Dated(age, older | queued)):
+        if replacement := replacement_in(ours, older | queued):
             return debt.ended(State.WITHDRAWN, f"replaced here by {replacement}")
         if rival := rival_in(theirs, Dated(age, older)):
             if theirs.find(event.id):
                 return debt.ended(State.FIRED)  # only its answer was lost
             return debt.ended(State.SKIPPED, superseded(debt.datacenter, rival))
         await self._authorize(debt)
-        options = {"retain": "", "serf": "false", UNCHANGED_SINCE: theirs.clock}
+        options = {"retain": "", "serf": "false"} | guard_for(theirs, self._age_of(late))
         options |= {"unambiguous": "true"} if debt.is_unambiguous else {}
         target = target_of("/v1/event/fire/", late, _at(debt) | options)
         await self._ask(debt, "PUT", target, event.payload)
         return debt.ended(State.FIRED)
+
+    def _age_of(self, late: Late) -> float:
+        if (age := age_of(self._agent, late.name, late.id)) is None:
+            raise GossipError(REPLACED)
+        return age
 
     async def _authorize(self, debt: Debt) -> None:
         """The other datacenter may have no ACLs, or may have cached a token that is revoked."""

@@ -7,20 +7,19 @@ late event must not be fired if a rival is newer. Datacenters share no clock, so
     the east's v2 is 90 s old   the west has a hotfix, 60 s old  v2 is skipped
     the east's v2 is 90 s old   the west has v1, 5 s old         v2 is fired, if the east had v1 first
 
-In the last row v1 was late too. Services count as overlapping, because only each member knows its own.
-
-The agent's log gives true ages, but reaches back only so far. The members' last runs give lower bounds,
-each by one clock. The date of a retained event needs two clocks, so it is used only without those.
+The agent's log gives true ages, but reaches back only so far. For an older event, the members are
+asked for their last runs, each of which is dated by one clock. The date of a retained event needs two
+clocks, so it is used only without those. An event that was fired again, or has arrived late, is
+younger in the log than it really is. Its debts keep its first date; see `agent.delivery.debts`.
 """
 
 from base64 import b64decode
 from itertools import islice
 from typing import NamedTuple
-lazy from collections.abc import Collection, Iterator
+lazy from collections.abc import Iterable, Iterator
 
 from agent.delivery.answers import NOT_JOINED
 from agent.delivery.selectors import Selector, SelectorError
-from agent.pools.seeds import FOUND_WITHIN
 from gossip.calls.reports import NoReport
 from gossip.consul_events import EVENT_PREFIX, fired_event
 from gossip.errors import GossipError, WireError
@@ -28,17 +27,18 @@ from gossip.events import MemberStatus
 from gossip.retained.table import checksum_of
 from gossip.system.machine import machine_of
 from gossip.wire.report import Question, Report
+from gossip.wire.retained import EventSelector
 lazy from agent.agent import Agent
-lazy from gossip.aio import Cluster
 lazy from gossip.consul_events import FiredEvent
 lazy from gossip.events import Member, UserEvent
 lazy from gossip.wire.report import Run
-lazy from gossip.wire.retained import EventSelector, RetainedEvent
 
 __all__ = ["Late", "Seen", "Survey", "UninformedError", "age_of", "has_changed", "survey"]
 
 MAX_SEEN = 256
 """The newest events of a name that a survey looks at in the log."""
+CATCH_UP_TIME = 10.0
+"""Seconds after its start in which an agent's clients find it, and its log gets what it has missed."""
 
 
 class UninformedError(GossipError):
@@ -75,18 +75,22 @@ class Seen(NamedTuple):
 class Survey(NamedTuple):
     """What one datacenter knows of an event's name. It travels as JSON, so rename no field.
 
+    The last two fields are false if the log reaches back to the late event.
+
     Attributes:
         clock: the next Lamport time when the survey began; see `has_changed`.
         is_logged: the agent's log has the ID, so a request with it would be a repeat.
         is_retained: the event is the retained one of its selector.
-        reach: None, or the seconds beyond which rivals may be missing, because a member is silent or unknown.
+        has_silent: a selected member has not answered, or the agent may not know it yet.
+        has_absent: a selected member has gone down since the late event, and may return.
     """
 
     seen: tuple[Seen, ...] = ()
     clock: int = 0
     is_logged: bool = False
     is_retained: bool = False
-    reach: float | None = None
+    has_silent: bool = False
+    has_absent: bool = False
 
     def find(self, ident: str) -> Seen | None:
         """Return the event with an ID, if this datacenter has had it."""
@@ -97,51 +101,137 @@ class Survey(NamedTuple):
         own = self.find(ident)
         return {one.id for one in self.seen if own and (one.ltime, one.id) < (own.ltime, own.id)}
 
-    def newer(self, age: float, older: Collection[str]) -> str:
+    def newer(self, age: float, older: Iterable[str]) -> str:
         """Return the ID of the newest rival that is younger than `age` and not known to be `older`."""
-        rivals = (one for one in self.seen if one.is_rival and one.id not in older)
+        known = set(older)
+        rivals = (one for one in self.seen if one.is_rival and one.id not in known)
         newest = min(rivals, key=lambda one: one.age, default=None)
         return newest.id if newest and newest.age <= age else ""
 
 
-async def survey(agent: Agent, late: Late, join_wait: float = 0.0) -> Survey:
-    """Ask this agent's log, its retained events and all live members. Raise `UninformedError`."""
-    await _require_pool(agent, join_wait)
-    cluster = agent.cluster
-    clock = cluster.internals.event_time
-    members = _selected(cluster.members(), late.selector)
-    alive = (one.name for one in members if one.status is MemberStatus.ALIVE)
-    reports = await cluster.internals.reports.ask_all(alive, Question(late.name, late.id))
-    seen: dict[str, Seen] = {}
-    for one in _from_runs(reports.values(), late):
-        seen[one.id] = max(one, seen.get(one.id, one), key=lambda one: one.age)
-    table = cluster.internals.retained_events.table
-    for entry in table.events(late.name):
-        if entry.id not in seen:
-            is_rival = late.differs(entry.payload) and _overlaps(entry, late, members)
-            seen[entry.id] = Seen(entry.id, entry.ltime, _since(entry), is_rival)
-    seen = await _with_log(agent, late, members, seen)
-    held = table.get((late.name, late.selector))
-    reach = min(cluster.internals.reports.uptime, cluster.config.event_retention)
-    return Survey(
-        tuple(seen.values()),
-        clock,
-        is_logged=agent.user_events.sender.logged(late.name, late.id) is not None,
-        is_retained=held is not None and held.id == late.id,
-        reach=reach if NoReport.SILENT in reports.values() or _may_be_found(cluster) else None,
-    )
+async def survey(agent: Agent, late: Late, age: float, join_wait: float = 0.0) -> Survey:
+    """Look for the rivals of an event that is `age` seconds old. Raise `UninformedError`."""
+    if not await agent.seeds.joined(join_wait):
+        raise UninformedError(NOT_JOINED)
+    if not await agent.cluster.internals.retained_events.up_to_date():
+        raise UninformedError("the agent has yet to fetch the pool's retained events")
+    return await _Surveyor(agent, late).take(age)
+
+
+class _Surveyor:
+    """One survey."""
+
+    def __init__(self, agent: Agent, late: Late) -> None:
+        self._agent = agent
+        self._late = late
+        self._internals = agent.cluster.internals
+        self._members: list[Member] = []  # those that the late event may select
+        self._with_service: dict[tuple[str, str], set[str]] = {}
+
+    async def take(self, age: float) -> Survey:
+        agent, late, internals = self._agent, self._late, self._internals
+        clock = internals.event_time
+        self._members = agent.cluster.members()
+        self._members = await self._selected(late.selector)
+        is_new = internals.reports.uptime < CATCH_UP_TIME
+        is_beyond_log = age > internals.log_reach
+        reports = await self._ask(Question(late.name, late.id)) if is_new or is_beyond_log else {}
+        seen = await self._from_table(_from_runs(reports.values(), late))
+        seen = await self._with_log(seen)
+        is_unfound = is_new and not internals.has_joined and internals.has_new_log
+        held = internals.retained_events.table.get((late.name, late.selector))
+        return Survey(
+            tuple(one._replace(age=self._first_age(one)) for one in seen.values()),
+            clock,
+            is_logged=agent.user_events.sender.logged(late.name, late.id) is not None,
+            is_retained=held is not None and held.id == late.id,
+            has_silent=is_beyond_log and (is_unfound or NoReport.SILENT in reports.values()),
+            has_absent=is_beyond_log and any(gone < age for gone in self._absences()),
+        )
+
+    def _first_age(self, seen: Seen) -> float:
+        return max(seen.age, _since(self._agent.debts.date_of(self._late.name, seen.id)))
+
+    def _absences(self) -> Iterator[float]:
+        """Yield the seconds for which each selected member that may return has been down."""
+        returning = set(self._agent.lan.absences.returning())
+        for member in self._members:
+            if member.status is MemberStatus.FAILED or member.name in returning:
+                yield self._agent.cluster.gone_for(member.name)
+
+    async def _ask(self, question: Question) -> dict[str, Report | NoReport]:
+        alive = (one.name for one in self._members if one.status is MemberStatus.ALIVE)
+        return await self._internals.reports.ask_all(alive, question)
+
+    async def _selected(self, selector: EventSelector) -> list[Member]:
+        """Return the members that a selector may select too. Only each of them knows its services."""
+        try:
+            selects = Selector.of_stored(selector).selects
+        except SelectorError:  # it is another member's, and selects nobody
+            return []
+        members = [one for one in self._members if selects(one.name, one.tags)]
+        if not (members and selector.service):
+            return members
+        filters = selector.service, selector.tag
+        if filters not in self._with_service:
+            reports = await self._ask(Question(self._late.name, "", *filters))
+            self._with_service[filters] = {one.name for one in self._members} - {
+                name
+                for name, report in reports.items()
+                if isinstance(report, Report) and not report.has_service
+            }
+        return [one for one in members if one.name in self._with_service[filters]]
+
+    async def _from_table(self, runs: Iterable[tuple[Seen, bool]]) -> dict[str, Seen]:
+        """Join the runs and the retained events. A run from the table does not show an event's age."""
+        late = self._late
+        seen: dict[str, Seen] = {}
+        dated = set()
+        for one, was_logged in runs:
+            seen[one.id] = max(one, seen.get(one.id, one), key=lambda one: one.age)
+            dated |= {one.id} if was_logged else set()
+        for entry in self._internals.retained_events.table.events(late.name):
+            if entry.id not in dated:
+                # An event with the same selector is replaced even if it selects nobody at present.
+                overlaps = entry.selector == late.selector or await self._selected(entry.selector)
+                is_rival = late.differs(entry.payload) and bool(overlaps)
+                seen[entry.id] = Seen(entry.id, entry.ltime, _since(entry.fired_at), is_rival)
+        return seen
+
+    async def _with_log(self, seen: dict[str, Seen]) -> dict[str, Seen]:
+        """Add the log's events. The parts of a selection, and the turns of a rollout, count as one."""
+        late, sender = self._late, self._agent.user_events.sender
+        held = self._internals.retained_events.table.get((late.name, late.selector))
+        logged = list(_logged(self._agent, late.name, limit=MAX_SEEN))
+        first_of = {
+            part.event.id: event.id for event, _ in logged for part in sender.logged_parts(event)
+        }
+        overlaps: dict[EventSelector, bool] = {}
+        found: dict[str, Seen] = {}
+        for event, age in logged:
+            filters = EventSelector(
+                (), (), (), event.node_filter, event.service_filter, event.tag_filter
+            )
+            if filters not in overlaps:
+                overlaps[filters] = bool(await self._selected(filters))
+            ident = event.rollout.id if event.rollout else first_of.get(event.id, event.id)
+            is_held = held is not None and held.id == ident and late.differs(held.payload)
+            is_rival = is_held or (late.differs(event.payload) and overlaps[filters])
+            if ident not in found or not found[ident].is_rival:
+                ltime = event.rollout.age if event.rollout else event.ltime
+                found[ident] = Seen(ident, ltime, age, is_rival and ident != late.id)
+        return {ident: one for ident, one in seen.items() if ident not in first_of} | found
 
 
 def age_of(agent: Agent, name: str, ident: str) -> float | None:
-    """Return the seconds since this datacenter fired an event, if this agent has a record of it."""
+    """Return the seconds since an event was first fired, if this agent has a record of it."""
+    ages = []
     if agent.user_events.sender.logged(name, ident):  # that has an index
-        ages = (age for event, age in _logged(agent, name, limit=None) if event.id == ident)
-        if (age := max(ages, default=None)) is not None:
-            return age
-    entries = agent.cluster.internals.retained_events.table.entries()
-    return max(
-        (_since(one) for one in entries if (one.name, one.id) == (name, ident)), default=None
-    )
+        ages = [age for event, age in _logged(agent, name, limit=None) if event.id == ident]
+    if not ages:
+        entries = agent.cluster.internals.retained_events.table.entries()
+        ages = [_since(one.fired_at) for one in entries if (one.name, one.id) == (name, ident)]
+    return max(*ages, _since(agent.debts.date_of(name, ident))) if ages else None
 
 
 def has_changed(agent: Agent, name: str, payload: bytes, clock: int) -> bool:
@@ -150,45 +240,21 @@ def has_changed(agent: Agent, name: str, payload: bytes, clock: int) -> bool:
     return any(event.payload != payload for event in filter(None, map(_decoded, recent)))
 
 
-async def _require_pool(agent: Agent, join_wait: float) -> None:
-    if not await agent.seeds.joined(join_wait):
-        raise UninformedError(NOT_JOINED)
-    if not await agent.cluster.internals.retained_events.up_to_date():
-        raise UninformedError("the agent has yet to fetch the pool's retained events")
+def _since(date: float) -> float:
+    return max(machine_of().wall() - date, 0.0)
 
 
-def _may_be_found(cluster: Cluster) -> bool:
-    """A server that has lost its disk knows no member at first, until its clients find it again."""
-    is_young = cluster.internals.reports.uptime < FOUND_WITHIN
-    return cluster.internals.has_new_log and is_young and not cluster.internals.has_joined
-
-
-def _selected(members: list[Member], selector: EventSelector) -> list[Member]:
-    try:
-        wanted = Selector(
-            selector.member_tag, selector.node, where=selector.where, members=selector.member
-        )
-    except SelectorError:  # that of another member's retained event; it selects nobody
-        return []
-    return [one for one in members if wanted.selects(one.name, one.tags)]
-
-
-def _overlaps(entry: RetainedEvent, late: Late, members: list[Member]) -> bool:
-    """An event with the same selector is replaced even if it selects nobody at present."""
-    return entry.selector == late.selector or bool(_selected(members, entry.selector))
-
-
-def _since(entry: RetainedEvent) -> float:
-    return max(machine_of().wall() - entry.fired_at, 0.0)
-
-
-def _from_runs(reports: Collection[Report | NoReport], late: Late) -> Iterator[Seen]:
+def _from_runs(reports: Iterable[Report | NoReport], late: Late) -> Iterator[tuple[Seen, bool]]:
+    """Yield the members' runs, and whether each was of a logged event rather than a retained one."""
     for report in reports:
         if isinstance(report, Report):
             for run in filter(None, (report.last, report.asked)):
                 ident = run.rollout or run.id
-                age = max(report.now - run.at, 0.0)
-                yield Seen(ident, run.age, age, ident != late.id and _may_differ(run, late))
+                is_rival = ident != late.id and _may_differ(run, late)
+                yield (
+                    Seen(ident, run.age, max(report.now - run.at, 0.0), is_rival),
+                    bool(run.cursor),
+                )
 
 
 def _may_differ(run: Run, late: Late) -> bool:
@@ -200,35 +266,10 @@ def _may_differ(run: Run, late: Late) -> bool:
     return run.payload is None or len(payload) != run.size or late.differs(payload)
 
 
-async def _with_log(
-    agent: Agent, late: Late, members: list[Member], seen: dict[str, Seen]
-) -> dict[str, Seen]:
-    """Add the log's events. The parts of a selection, and the turns of a rollout, count as one."""
-    sender = agent.user_events.sender
-    held = agent.cluster.internals.retained_events.table.get((late.name, late.selector))
-    logged = list(_logged(agent, late.name, limit=MAX_SEEN))
-    first_of = {
-        part.event.id: event.id for event, _ in logged for part in sender.logged_parts(event)
-    }
-    overlaps: dict[str, bool] = {}
-    found: dict[str, Seen] = {}
-    for event, age in logged:
-        if event.node_filter not in overlaps:
-            overlaps[event.node_filter] = len(await sender.excluded(event, members)) < len(members)
-        ident = event.rollout.id if event.rollout else first_of.get(event.id, event.id)
-        is_held = held is not None and held.id == ident and late.differs(held.payload)
-        is_rival = is_held or (late.differs(event.payload) and overlaps[event.node_filter])
-        earlier = found.get(ident)
-        if earlier is None or not earlier.is_rival:
-            ltime = event.rollout.age if event.rollout else event.ltime
-            found[ident] = Seen(ident, ltime, age, is_rival and ident != late.id)
-    return {ident: one for ident, one in seen.items() if ident not in first_of} | found
-
-
 def _logged(agent: Agent, name: str, *, limit: int | None) -> Iterator[tuple[FiredEvent, float]]:
-    """Yield a name's unexpired events with their ages."""
+    """Yield a name's unexpired events with their ages. A retry's copy has a wrong age, and is left out."""
     for entry, age in _entries(agent, name, limit):
-        if event := _decoded(entry):
+        if (event := _decoded(entry)) and event.ltime == entry.ltime:
             yield event, age
 
 

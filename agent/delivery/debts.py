@@ -25,6 +25,7 @@ import uuid
 from contextlib import suppress
 from enum import StrEnum
 from itertools import batched
+from math import inf
 from typing import NamedTuple
 lazy from collections.abc import Callable, Iterable
 lazy from pathlib import Path
@@ -80,6 +81,8 @@ class Debt(NamedTuple):
         sender: the agent that took the last of those requests.
         has_token: that request had a token, which only the sender's process knows.
         is_unambiguous: that request had ``?unambiguous``, which each datacenter applies to its members.
+        fired_at: the Unix time of the event's first fire, by this datacenter's clocks. A datacenter that
+            gets an event late keeps that in a record under its own name.
     """
 
     name: str
@@ -91,6 +94,7 @@ class Debt(NamedTuple):
     sender: str = ""
     has_token: bool = False
     is_unambiguous: bool = False
+    fired_at: float | None = None
 
     def ended(self, state: State, reason: str = "") -> Debt:
         """Return the debt with an outcome."""
@@ -110,9 +114,10 @@ class _Note(NamedTuple):
     debts: tuple[Debt, ...] = ()
 
 
-def _precedence(debt: Debt) -> tuple[bool, int, bool, Debt]:
-    """Of two records of a debt, the greater holds. The record itself only breaks ties."""
-    return debt.state is State.FIRED, debt.request, debt.state is not State.OWED, debt
+def _precedence(debt: Debt) -> tuple[bool, int, bool, float, str]:
+    """Of two records of a debt, the greater holds. Its text only breaks ties."""
+    date = inf if debt.fired_at is None else debt.fired_at
+    return debt.state is State.FIRED, debt.request, debt.state is not State.OWED, -date, repr(debt)
 
 
 def _are_paid(debts: Iterable[Debt]) -> bool:
@@ -153,6 +158,11 @@ class Debts:
     def of(self, name: str, ident: str) -> dict[str, Debt]:
         """Return the debts of an event by datacenter."""
         return dict(self._debts.get((name, ident), {}))
+
+    def date_of(self, name: str, ident: str) -> float:
+        """Return the Unix time at which an event was first fired. It is infinite if no debt knows."""
+        dates = (one.fired_at for one in self._debts.get((name, ident), {}).values())
+        return min((date for date in dates if date is not None), default=inf)
 
     def retained(self, state: State) -> list[tuple[RetainedEvent, Debt]]:
         """Return the debts in a state whose events are still retained. Older events come first."""

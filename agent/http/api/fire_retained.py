@@ -15,21 +15,22 @@ from urllib.parse import urlencode
 lazy from collections.abc import Collection, Iterable
 
 from agent.datacenters.late import (
-    UNCHANGED_SINCE,
     Dated,
+    guard_for,
     read_survey,
     rival_in,
     superseded,
     survey_target,
 )
 from agent.datacenters.rivals import Late, age_of, has_changed, survey
-from agent.delivery.debts import Debt, State
+from agent.delivery.debts import UNLISTED, Debt, State
 from agent.events.firing import JOIN_SHARE
 from agent.events.retained import flags_of
 from agent.forward.messages import Answer
 from agent.http.api.fire_elsewhere import again
 from agent.http.api.fire_options import event_selector, truth
 from gossip.errors import GossipError
+from gossip.system.machine import machine_of
 lazy from agent.datacenters.rivals import Survey
 lazy from agent.events.firing import FireOptions
 lazy from agent.http.endpoint import Call
@@ -82,11 +83,11 @@ class Retaining:
         if age is not None:
             self._fired_at = asyncio.get_running_loop().time() - age
 
-    async def admit(self, datacenter: str, wait: str) -> dict[str, int] | Answer:
+    async def admit(self, datacenter: str, wait: str) -> dict[str, object] | Answer:
         """Return further parameters for the request to a datacenter, or the answer in its place."""
         if self._fired_at is None or self._knows_repeats(datacenter):
             return {}
-        target = survey_target(self._late, {"dc": datacenter, "wait": wait})
+        target = survey_target(self._late, self._age(), {"dc": datacenter, "wait": wait})
         answer = await again(self._call, "GET", target, is_ours=True)
         if answer.status != 200:
             return {} if answer.status == 404 else answer  # 0.9.9 takes any retry
@@ -101,7 +102,7 @@ class Retaining:
             return Answer(503, str(error).encode())
         if rival:
             return Answer(409, f"{superseded(datacenter, rival)}; {FORCE}".encode())
-        return {UNCHANGED_SINCE: theirs.clock}
+        return guard_for(theirs, self._age())
 
     def _age(self) -> float:
         assert self._fired_at is not None  # noqa: S101 - only a retry has an age
@@ -114,7 +115,7 @@ class Retaining:
 
     async def _older(self) -> set[str]:
         async with self._surveying:
-            self._ours = self._ours or await survey(self._agent, self._late)
+            self._ours = self._ours or await survey(self._agent, self._late, self._age())
         return self._ours.older_than(self._late.id)
 
     # Comparing the datacenters
@@ -167,22 +168,50 @@ class Retaining:
         agent, late = self._agent, self._late
         own = agent.config.datacenter
         known = agent.debts.of(late.name, late.id)
+        others = {name: result for name, result in results.items() if name != own}
+        # A retry may have made the event young again here, so a record has to keep its date.
+        refused = {name for name in others.keys() - missed - known.keys() if others[name]["Error"]}
+        refused = refused if self._fired_at is not None else set()
         has_error = bool(results.get(own, {}).get("Error"))
-        if not (missed or known) or has_error or self._call.own_token or not self._is_held():
+        if (
+            not (missed or known or refused)
+            or has_error
+            or self._call.own_token
+            or not self._is_held()
+        ):
             return
-        reached = [name for name, result in results.items() if result["ID"] and name != own]
-        changes = [Debt(late.name, late.id, name, State.FIRED) for name in reached]
+        like = self._new_debt()
+        changes = [
+            like._replace(datacenter=name, state=State.FIRED)
+            for name in others
+            if others[name]["ID"]
+        ]
+        changes += (
+            like._replace(datacenter=name).ended(State.WITHDRAWN, others[name]["Error"])
+            for name in sorted(refused - {UNLISTED})
+        )
         if any(map(_has_failure, results.values())):
             owed = (debt for debt in known.values() if debt.state is State.OWED)
             changes += (debt.ended(State.WITHDRAWN, HAS_FAILED) for debt in owed)
-        else:
-            is_unambiguous = truth(self._call, "unambiguous", default=False)
-            like = Debt(late.name, late.id, "", is_unambiguous=is_unambiguous)
+        elif missed:
             changes += agent.debts.new(like, missed, self._call.given_token)
         await agent.debts.record(changes)
         for name, debt in agent.debts.of(late.name, late.id).items():
             if name in missed and name in results and debt.state is State.OWED:
                 results[name]["Owed"] = True
+
+    def _new_debt(self) -> Debt:
+        late = self._late
+        age = age_of(self._agent, late.name, late.id) or 0.0
+        if self._fired_at is not None:
+            age = max(age, self._age())
+        return Debt(
+            late.name,
+            late.id,
+            "",
+            is_unambiguous=truth(self._call, "unambiguous", default=False),
+            fired_at=max(machine_of().wall() - age, 0.0),
+        )
 
     def _is_held(self) -> bool:
         late = self._late

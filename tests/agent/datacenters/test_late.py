@@ -210,17 +210,18 @@ def test_a_word_that_is_ambiguous_only_at_the_far_site_is_refused_there(world, q
 
 
 @pytest.mark.parametrize(("seconds", "state"), [(60, "fired"), (330, "skipped")])
-def test_a_silent_member_holds_up_an_event_from_before_the_servers_start(
+def test_a_silent_member_holds_up_an_event_that_is_older_than_the_log(
     world, monkeypatch, seconds, state
 ):
     ask_all = Reports.ask_all
 
     async def without_w1(self, members, question):
-        return await ask_all(self, members, question) | {"w1": NoReport.SILENT}
+        reports = await ask_all(self, members, question)
+        return reports | dict.fromkeys(reports.keys() & {"w1"}, NoReport.SILENT)
 
-    world.take(("down", "w0", "kill"))
+    world.take(CUT)
     world.owe("e1", "v2")
-    world.take(("wait", 10))
+    world.take(("days", 0.1))
     with monkeypatch.context() as patch:
         patch.setattr(Reports, "ask_all", without_w1)
         world.repair(seconds)
@@ -228,6 +229,86 @@ def test_a_silent_member_holds_up_an_event_from_before_the_servers_start(
 
     world.take(("wait", 5))
     assert world.states()[0].startswith(state)
+
+
+@pytest.mark.parametrize("between", [[("days", 0.1)], [("down", "e1", "wipe"), ("start", "e1")]])
+def test_a_retry_during_the_cut_does_not_make_the_event_young(world, between):
+    query = f"{EVERYWHERE}&id={uuid4()}"
+    world.take(CUT)
+    world.owe("e0", "v2", query)
+    world.take(("wait", 5))
+    world.fire("w1", "hotfix", "retain")
+    world.take(*between, ("wait", 20))
+    world.owe("e1", "v2", query)
+
+    world.repair()
+
+    assert (world.fire("e1", "v2", query)[0], world.ran["w1"]) == (502, ["hotfix"])
+
+
+def test_a_member_that_is_down_keeps_a_hotfix_that_no_log_has_any_more(world):
+    world.take(CUT)
+    world.owe("e1", "v2")
+    world.take(("wait", 5))
+    world.fire("w1", "hotfix", "member=w1")
+    world.take(("days", 0.1), ("down", "w1", "kill"), ("wait", 20))
+
+    world.repair(60)
+    world.take(("start", "w1"), ("wait", 15))
+
+    assert (world.ran["w1"], world.states()[0].partition(":")[0]) == (["hotfix"], "skipped")
+
+
+def test_a_new_machines_run_of_the_old_version_is_no_hotfix(world):
+    world.fire("e1", "v1", name="deploy")
+    world.take(("down", "w0", "wipe"), ("start", "w0"), ("days", 0.1), CUT)
+    world.fire("e1", "v2", name="deploy")
+    for name in ("w1", "w0"):
+        world.take(("down", name, "wipe"), ("start", name), ("wait", 20))
+
+    world.repair()
+
+    assert world.ran["w1"][-2:] == ["v1", "v2"]
+
+
+def test_an_older_event_that_arrives_late_is_replaced_by_that_of_a_third_site():
+    with new_world(sites="ewn") as world:
+        network = world.stage.fleet.loop.network
+        for pair in ("ew", "en", "wn"):
+            network.cut(pair, lambda a, b, pair=pair: {a.name[0], b.name[0]} == set(pair))
+        world.fire("e1", "v2")
+        world.fire("n1", "v3")
+
+        for pair in ("ew", "wn"):
+            network.mend(pair)
+            world.take(("wait", 20))
+
+        assert world.ran["w1"] == ["v2", "v3"]
+
+
+def test_a_newer_event_for_another_service_is_no_rival(world):
+    for name, service in (("e1", "web"), ("e0", "db"), ("w1", "web"), ("w0", "db")):
+        body = json.dumps({"Name": service}).encode()
+        world.stage.sites.request(name, "PUT", "/v1/agent/service/register", body)
+    world.take(CUT)
+    world.owe("e1", "web-v2", f"{EVERYWHERE}&service=web")
+    for at in ("e0", "w0"):
+        world.fire(at, "db-v7", "retain&service=db")
+
+    world.repair()
+
+    assert (world.ran["w1"], world.ran["w0"]) == (["web-v2"], ["db-v7"])
+
+
+def test_a_rollback_that_is_retained_without_being_asked_is_owed_too(world):
+    for version in ("v1", "v2"):
+        world.fire("e1", version)
+    world.take(CUT)
+    world.owe("e1", "v1", "dc=*&wait=3s")
+
+    world.repair()
+
+    assert world.ran["w1"] == ["v1", "v2", "v1"]
 
 
 def test_a_hotfix_between_the_survey_and_the_fire_is_not_undone(world, monkeypatch):

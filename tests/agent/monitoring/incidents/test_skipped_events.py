@@ -131,7 +131,7 @@ def test_names_and_reasons_stay_text(home):
     machines.until(lambda: len(home.messages()) == 2)
     for message in home.messages():
         assert not any(part in message.text for part in ("@channel", "<!here>", "\x1b"))
-        assert message.text.endswith("with a new ID.")
+        assert message.text.endswith("with a new ID, for all datacenters.")
     assert "\x1b" not in machines.gossip("a", "history")
     headline = machines.get("a", "/v1/agent/overview")["Headline"]
     assert headline == "Retained events were skipped by south and west"

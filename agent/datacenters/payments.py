@@ -37,6 +37,7 @@ from gossip.events import MemberStatus
 lazy from agent.agent import Agent
 lazy from agent.delivery.debts import Debt
 lazy from gossip.events import Member
+lazy from gossip.system.tasks import Tasks
 lazy from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Payments"]
@@ -74,8 +75,9 @@ class _UnreachedError(GossipError):
 class Payments:
     """One agent's share of the work."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: Agent, tasks: Tasks) -> None:
         self._agent = agent
+        self._tasks = tasks
         self._debts = agent.debts
         self._news = asyncio.Event()
         self._paying: set[str] = set()
@@ -86,23 +88,22 @@ class Payments:
 
     async def run(self) -> None:
         """Pay until cancelled. Without a debt there is no timer."""
-        async with asyncio.TaskGroup() as tasks:
-            while True:
-                self._news.clear()
-                if not self._debts.retained(State.OWED):
-                    self._failing_since.clear()
-                    self._errors.clear()
-                    await self._news.wait()
-                    self._informed = time.monotonic(), self._servers()
-                    continue
-                await asyncio.sleep(PAUSE)
-                self._keep_others_informed()
-                if self._agent.config.server:
-                    await self._follow_datacenters()
-                for datacenter in sorted({debt.datacenter for _, debt in self._ours()}):
-                    if datacenter not in self._paying:
-                        self._paying.add(datacenter)
-                        tasks.create_task(self._pay_all(datacenter))
+        while True:
+            self._news.clear()
+            if not self._debts.retained(State.OWED):
+                self._failing_since.clear()
+                self._errors.clear()
+                await self._news.wait()
+                self._informed = time.monotonic(), self._servers()
+                continue
+            await asyncio.sleep(PAUSE)
+            self._keep_others_informed()
+            if self._agent.config.server:
+                await self._follow_datacenters()
+            for datacenter in sorted({debt.datacenter for _, debt in self._ours()}):
+                if datacenter not in self._paying:
+                    self._paying.add(datacenter)
+                    self._tasks.spawn(self._pay_all(datacenter))
 
     def _keep_others_informed(self) -> None:
         """A machine that is rebuilt quickly has lost the debts, and shows at most by its new tags."""

@@ -20,6 +20,8 @@ lazy from collections.abc import Iterable, Iterator
 
 from agent.delivery.answers import NOT_JOINED
 from agent.delivery.selectors import Selector, SelectorError
+from agent.monitoring.conclusions import machine_answers
+from agent.monitoring.reach import Reach
 from gossip.calls.reports import NoReport
 from gossip.consul_events import EVENT_PREFIX, fired_event
 from gossip.errors import GossipError, WireError
@@ -29,6 +31,7 @@ from gossip.system.machine import machine_of
 from gossip.wire.report import Question, Report
 from gossip.wire.retained import EventSelector
 lazy from agent.agent import Agent
+lazy from agent.pools.pool import Pool
 lazy from gossip.consul_events import FiredEvent
 lazy from gossip.events import Member, UserEvent
 lazy from gossip.wire.report import Run
@@ -75,14 +78,14 @@ class Seen(NamedTuple):
 class Survey(NamedTuple):
     """What one datacenter knows of an event's name. It travels as JSON, so rename no field.
 
-    The last two fields are false if the log reaches back to the late event.
-
     Attributes:
         clock: the next Lamport time when the survey began; see `has_changed`.
         is_logged: the agent's log has the ID, so a request with it would be a repeat.
         is_retained: the event is the retained one of its selector.
-        has_silent: a selected member has not answered, or the agent may not know it yet.
-        has_absent: a selected member has gone down since the late event, and may return.
+        has_silent: the log does not reach back far enough, and a selected member has not answered
+            or may be unknown yet.
+        has_absent: the same, and one that may return has gone down since the late event. It is also
+            true while the agent reaches no other member, since its log then lacks their events.
     """
 
     seen: tuple[Seen, ...] = ()
@@ -125,19 +128,24 @@ class _Surveyor:
         self._agent = agent
         self._late = late
         self._internals = agent.cluster.internals
-        self._members: list[Member] = []  # those that the late event may select
+        self._named = _named(agent.cluster.members(), late.selector)
+        self._members = self._named  # without those that lack the late event's service
+        self._reports: dict[str, Report | NoReport] = {}
         self._with_service: dict[tuple[str, str], set[str]] = {}
 
     async def take(self, age: float) -> Survey:
         agent, late, internals = self._agent, self._late, self._internals
         clock = internals.event_time
-        self._members = agent.cluster.members()
-        self._members = await self._selected(late.selector)
+        self._members = await self._having_service(self._named, late.selector)
         is_new = internals.reports.uptime < CATCH_UP_TIME
         is_beyond_log = age > internals.log_reach
-        reports = await self._ask(Question(late.name, late.id)) if is_new or is_beyond_log else {}
-        seen = await self._from_table(_from_runs(reports.values(), late))
-        seen = await self._with_log(seen)
+        if is_new or is_beyond_log:
+            await self._ask(Question(late.name, late.id))
+        seen = await self._with_log(await self._from_table(self._runs()))
+        for one, _ in self._runs():  # a member may have run an event for a service that it has lost
+            if one.is_rival and one.id in seen:
+                seen[one.id] = seen[one.id]._replace(is_rival=True)
+        reports = [self._reports.get(one.name) for one in self._members]
         is_unfound = is_new and not internals.has_joined and internals.has_new_log
         held = internals.retained_events.table.get((late.name, late.selector))
         return Survey(
@@ -145,31 +153,41 @@ class _Surveyor:
             clock,
             is_logged=agent.user_events.sender.logged(late.name, late.id) is not None,
             is_retained=held is not None and held.id == late.id,
-            has_silent=is_beyond_log and (is_unfound or NoReport.SILENT in reports.values()),
-            has_absent=is_beyond_log and any(gone < age for gone in self._absences()),
+            has_silent=is_beyond_log and (is_unfound or NoReport.SILENT in reports),
+            has_absent=_is_cut_off(agent.lan) or (is_beyond_log and self._has_absent(age)),
         )
 
     def _first_age(self, seen: Seen) -> float:
         return max(seen.age, _since(self._agent.debts.date_of(self._late.name, seen.id)))
 
-    def _absences(self) -> Iterator[float]:
-        """Yield the seconds for which each selected member that may return has been down."""
+    def _has_absent(self, age: float) -> bool:
+        cluster = self._agent.cluster
         returning = set(self._agent.lan.absences.returning())
-        for member in self._members:
-            if member.status is MemberStatus.FAILED or member.name in returning:
-                yield self._agent.cluster.gone_for(member.name)
+        return any(
+            cluster.gone_for(one.name) < age
+            for one in self._members
+            if one.status is MemberStatus.FAILED or one.name in returning
+        )
 
     async def _ask(self, question: Question) -> dict[str, Report | NoReport]:
         alive = (one.name for one in self._members if one.status is MemberStatus.ALIVE)
-        return await self._internals.reports.ask_all(alive, question)
+        reports = await self._internals.reports.ask_all(alive, question)
+        self._reports |= reports
+        return reports
 
-    async def _selected(self, selector: EventSelector) -> list[Member]:
-        """Return the members that a selector may select too. Only each of them knows its services."""
-        try:
-            selects = Selector.of_stored(selector).selects
-        except SelectorError:  # it is another member's, and selects nobody
-            return []
-        members = [one for one in self._members if selects(one.name, one.tags)]
+    def _runs(self) -> Iterator[tuple[Seen, bool]]:
+        reports = (self._reports.get(one.name) for one in self._members)
+        return _from_runs((one for one in reports if isinstance(one, Report)), self._late)
+
+    async def _overlaps(self, selector: EventSelector) -> bool:
+        """Events for one service overlap even while it is not registered."""
+        own = self._late.selector
+        if (selector.service, selector.tag) == (own.service, own.tag):
+            return bool(_named(self._named, selector))
+        return bool(await self._having_service(_named(self._members, selector), selector))
+
+    async def _having_service(self, members: list[Member], selector: EventSelector) -> list[Member]:
+        """Return those that may pass the service filters. Only each member knows its services."""
         if not (members and selector.service):
             return members
         filters = selector.service, selector.tag
@@ -193,8 +211,8 @@ class _Surveyor:
         for entry in self._internals.retained_events.table.events(late.name):
             if entry.id not in dated:
                 # An event with the same selector is replaced even if it selects nobody at present.
-                overlaps = entry.selector == late.selector or await self._selected(entry.selector)
-                is_rival = late.differs(entry.payload) and bool(overlaps)
+                overlaps = entry.selector == late.selector or await self._overlaps(entry.selector)
+                is_rival = late.differs(entry.payload) and overlaps
                 seen[entry.id] = Seen(entry.id, entry.ltime, _since(entry.fired_at), is_rival)
         return seen
 
@@ -213,7 +231,7 @@ class _Surveyor:
                 (), (), (), event.node_filter, event.service_filter, event.tag_filter
             )
             if filters not in overlaps:
-                overlaps[filters] = bool(await self._selected(filters))
+                overlaps[filters] = await self._overlaps(filters)
             ident = event.rollout.id if event.rollout else first_of.get(event.id, event.id)
             is_held = held is not None and held.id == ident and late.differs(held.payload)
             is_rival = is_held or (late.differs(event.payload) and overlaps[filters])
@@ -244,17 +262,29 @@ def _since(date: float) -> float:
     return max(machine_of().wall() - date, 0.0)
 
 
-def _from_runs(reports: Iterable[Report | NoReport], late: Late) -> Iterator[tuple[Seen, bool]]:
+def _is_cut_off(pool: Pool) -> bool:
+    """Whether all other members may still run out of reach. It is not so if their processes have ended."""
+    reach = Reach(pool, pool.history.census())
+    have_ended = bool(reach.failures) and all(map(machine_answers, reach.failures))
+    return reach.has_lost_all_peers and not have_ended
+
+
+def _named(members: list[Member], selector: EventSelector) -> list[Member]:
+    """Return the members whose names and tags a selector takes."""
+    try:
+        selects = Selector.of_stored(selector).selects
+    except SelectorError:  # it is another member's, and selects nobody
+        return []
+    return [one for one in members if selects(one.name, one.tags)]
+
+
+def _from_runs(reports: Iterable[Report], late: Late) -> Iterator[tuple[Seen, bool]]:
     """Yield the members' runs, and whether each was of a logged event rather than a retained one."""
     for report in reports:
-        if isinstance(report, Report):
-            for run in filter(None, (report.last, report.asked)):
-                ident = run.rollout or run.id
-                is_rival = ident != late.id and _may_differ(run, late)
-                yield (
-                    Seen(ident, run.age, max(report.now - run.at, 0.0), is_rival),
-                    bool(run.cursor),
-                )
+        for run in filter(None, (report.last, report.asked)):
+            ident = run.rollout or run.id
+            is_rival = ident != late.id and _may_differ(run, late)
+            yield Seen(ident, run.age, max(report.now - run.at, 0.0), is_rival), bool(run.cursor)
 
 
 def _may_differ(run: Run, late: Late) -> bool:

@@ -83,6 +83,7 @@ ABSENCES = {
     "home is off for a week": (CUT, [*BOTH_OFF, ("days", 7), ("start", "e1")]),
     "home's server is rebuilt": (CUT, [("down", "e0", "wipe"), ("wait", 20)]),
     "home's server is down": (("down", "e0", "kill"), [("wait", 20)]),
+    "the far client has crashed": (CUT, [("down", "w1", "kill"), ("wait", 20)]),
     "the far server is down": (("down", "w0", "kill"), [("wait", 70)]),
 }
 
@@ -96,7 +97,7 @@ def test_a_site_has_the_event_15_s_after_the_servers_meet(world, absence):
 
     world.repair()
 
-    assert (world.ran["w1"], world.states()) == (["v2"], ["fired"])
+    assert (world.ran["w0"], world.states()) == (["v2"], ["fired"])
 
 
 def test_a_server_that_took_the_request_and_is_rebuilt_at_once_learns_of_its_debt(world):
@@ -309,6 +310,48 @@ def test_a_rollback_that_is_retained_without_being_asked_is_owed_too(world):
     world.repair()
 
     assert world.ran["w1"] == ["v1", "v2", "v1"]
+
+
+def test_a_server_that_is_cut_off_from_its_members_does_not_undo_their_hotfix(world):
+    network = world.stage.fleet.loop.network
+    network.cut("lan", lambda a, b: {a.name, b.name} == {"w0", "w1"})
+    world.take(CUT)
+    world.owe("e1", "v2")
+    world.fire("w1", "hotfix", "retain")
+    world.take(("wait", 60))
+
+    world.repair()
+    network.mend("lan")
+    world.take(("wait", 60))
+
+    assert (world.ran["w1"], world.states()[0].partition(":")[0]) == (["hotfix"], "skipped")
+
+
+@pytest.mark.parametrize("selector", ["", "&service=canary"])
+def test_a_hotfix_counts_although_its_service_has_been_deregistered(world, selector):
+    request = world.stage.sites.request
+    request("w1", "PUT", "/v1/agent/service/register", json.dumps({"Name": "canary"}).encode())
+    world.take(("wait", 15), CUT)
+    world.owe("e1", "v2", EVERYWHERE + selector)
+    world.fire("w1", "hotfix", "service=canary")
+    world.take(("wait", 1))
+    request("w1", "PUT", "/v1/agent/service/deregister/canary")
+
+    world.repair()
+
+    assert (world.ran["w1"], world.states()[0].partition(":")[0]) == (["hotfix"], "skipped")
+
+
+def test_the_retry_of_an_owed_rollback_undoes_no_hotfix(world):
+    query = f"dc=*&wait=3s&id={uuid4()}"
+    for version in ("v1", "v2"):
+        world.fire("e1", version)
+    world.take(CUT)
+    world.owe("e1", "v1", query)
+    world.fire("w1", "hotfix", "retain")
+    world.repair()
+
+    assert (world.fire("e1", "v1", query)[0], world.ran["w1"][-1]) == (502, "hotfix")
 
 
 def test_a_hotfix_between_the_survey_and_the_fire_is_not_undone(world, monkeypatch):

@@ -40,7 +40,7 @@ async def borrow(agent: Agent, seconds: float, token: str, *, may_name: bool) ->
         return Borrowed()
     query = {"since": f"{seconds:.3f}s"}
     if may_name:
-        query["names"] = "true"
+        query["may-name"] = "true"
     try:
         incidents = await _ask(agent, f"{DATACENTERS_PATH}?{urlencode(query)}", token)
     except GossipError as error:

@@ -47,7 +47,8 @@ def names_read(tree, constants):
 
 
 def test_each_parameter_in_the_source_is_a_flag_or_is_known_to_have_values():
-    trees = [ast.parse(path.read_bytes()) for path in (ROOT / "agent/http").rglob("*.py")]
+    paths = [*ROOT.glob("agent/http/**/*.py"), *ROOT.glob("agent/datacenters/*.py")]
+    trees = [ast.parse(path.read_bytes()) for path in paths]
     constants = {
         ast.unparse(node.targets[0]): node.value.value
         for tree in trees

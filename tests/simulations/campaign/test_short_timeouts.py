@@ -52,7 +52,7 @@ def test_l9_catches_a_member_that_is_reaped_before_its_timeout(monkeypatch):
     monkeypatch.setattr(
         MemberRegistry,
         "has_expired",
-        lambda _self, member, _now: member.status is MemberStatus.LEFT,
+        lambda _self, member, *_: member.status is MemberStatus.LEFT,
     )
 
     violations = run_plan(plan_with(tombstone_timeout=10, reap_interval=1), 1).violations

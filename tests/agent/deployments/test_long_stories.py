@@ -277,12 +277,16 @@ def test_a_machine_with_last_weeks_clock_brings_no_event_back():
 def test_datacenters_rejoin_after_they_have_given_each_other_up():
     with long_story(0) as pool:
         fleet = pool.fleet
+        fleet.has_full_servers = True  # a closed server port would be an incident of its own
         for name in "ab":
             fleet.own_settings[name] = {
                 "server": True,
                 "bootstrap": True,
                 "datacenter": name,
-                "ports": Ports(serf_wan=8302),
+                "bind_addr": "0.0.0.0",  # aiohttp would bind a real socket to any other
+                "advertise_addr": fleet.loop.machine_called(name).ip,
+                "ports": Ports(serf_wan=8302, server=8300),
+                "reconnect_timeout_wan": 3 * DAY,  # by default, a site's last server stays listed
                 "retry_join_wan": (fleet.loop.machine_called("a").ip,),
             }
         fleet.on_status = lambda *_: None

@@ -33,7 +33,7 @@ EXCUSED = {
         "UNLISTED": 62,
         "UNPRUNED": 1,
         "NO_HOLDER": 56,
-        "BEFORE_JOIN": 15,
+        "BEFORE_JOIN": 14,
     },
     "3 quick steps with a past": {
         "UNHEARD": 24,
@@ -42,7 +42,7 @@ EXCUSED = {
         "UNLISTED": 62,
         "UNPRUNED": 1,
         "NO_HOLDER": 56,
-        "BEFORE_JOIN": 16,
+        "BEFORE_JOIN": 12,
     },
     "4 slow steps": {
         "UNHEARD": 137,
@@ -50,7 +50,7 @@ EXCUSED = {
         "UNORDERED": 9,
         "UNLISTED": 150,
         "NO_HOLDER": 378,
-        "BEFORE_JOIN": 34,
+        "BEFORE_JOIN": 9,
     },
 }
 """How many histories of each search need an excuse, if any do."""

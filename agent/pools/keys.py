@@ -120,7 +120,7 @@ def _retired_text(pool: Pool) -> str:
     if path is None:
         return f"{text} Set encrypt to the current key, and restart this agent."
     return (
-        f"{text} If its other members have the current key, put that first in serf/{path.name}"
-        " and restart this agent. In any case, run `gossip keyring -rotate - <key` with the"
-        " current key, or with a new one if the warning stays."
+        f"{text} If its other members have the current key, set encrypt to that key and restart"
+        " this agent. Otherwise run `gossip keyring -rotate - <key` with the current key, or with a"
+        " new one if the warning stays."
     )

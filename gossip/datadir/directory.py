@@ -12,6 +12,7 @@ The record comes last, so the start after a kill or a full disk finds the same c
 import asyncio
 import logging
 from contextlib import ExitStack
+from ipaddress import ip_address
 from itertools import count
 from typing import NamedTuple
 lazy from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -24,6 +25,7 @@ from gossip.datadir.owner import (
     Home,
     Owner,
     compare,
+    has_candidate,
     has_new_seeds,
     is_redirected,
     remembered,
@@ -38,7 +40,7 @@ from gossip.system.paths import exists, is_file, is_folder, may_exist
 from gossip.system.record_file import RecordFile
 from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
-from gossip.wire.address import join_host_port
+from gossip.wire.address import join_host_port, normal_ip
 from gossip.wire.keyring import fingerprint
 lazy from gossip.joining.retry import Joiner
 lazy from gossip.retained.retained_events import RetainedEvents
@@ -53,7 +55,12 @@ log = logging.getLogger(__name__)
 _LOST_KEYRING = (
     "this member last ran with a gossip key, and would now run in plain text: it has neither {path}"
     " nor keys. Give Config the current key as keys=. To turn encryption off, start once with"
-    " verify_incoming=False"
+    " verify_incoming=False, and then leave keyring_file out"
+)
+_NO_KEYRING = (
+    "keyring file {path} is missing, and this member would run in plain text beyond loopback."
+    " Restore the file, or give Config the current key as keys=. To run without a key, leave"
+    " keyring_file out"
 )
 _UNKNOWN_KEYS = (
     "cannot read {path}: {why}. This member has no gossip key, and only that file tells whether it"
@@ -90,6 +97,9 @@ class Directory:
         on_claimed: loads `Files.of_pool`, before anything is sent or received.
         has_run_before: `open` has found the record or the event log of an earlier start.
         was_encrypted: the record says that the last start had a key.
+        needs_keyring: a keyring's path means that the member is to encrypt. An agent always has
+            such a path, and `agent.config.exposure` decides for it.
+        noted_removals: the last argument of `note_keys`.
     """
 
     def __init__(self, cluster: PoolInsight, retained_events: RetainedEvents, files: Files) -> None:
@@ -101,6 +111,9 @@ class Directory:
         self.on_claimed: Callable[[], Awaitable[None]] | None = None
         self.has_run_before = False
         self.was_encrypted = False
+        self.needs_keyring = True
+        self.noted_removals: tuple[int, ...] = ()
+        self._has_candidate = False
         self._keys: tuple[str, ...] = ()  # the fingerprints of the keys in use
         self._configured: tuple[str, ...] = ()  # those of this start, which the record may lack
         self._cluster = cluster
@@ -194,9 +207,12 @@ class Directory:
                 raise ConfigError(_UNKNOWN_KEYS.format(path=self.files.record, why=error.strerror))
             text = "the record is unreadable, so a copy or move goes unnoticed path=%s"
             log.warning(text, Value(self.files.record))
+        if self.files.keyring and is_plain and self.needs_keyring and not _is_local(config.bind):
+            raise ConfigError(_NO_KEYRING.format(path=self.files.keyring))
         self._owner = successor(record, start, self._change)
-        uses_stored_keys = start.keys and not self._change.replaces_keyring
+        uses_stored_keys = bool(start.keys) and not self._change.replaces_keyring
         self._keys = start.keys if uses_stored_keys else start.configured
+        self._has_candidate = uses_stored_keys and has_candidate(self._previous, start)
         self._configured = start.configured
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))
@@ -264,9 +280,19 @@ class Directory:
             node.user_events.ordering.copied_at = self._copied_at
         if self._old_peers:
             self._tasks.spawn(dial_peers(self._cluster, joiner, self._old_peers))
+        self._resume_keys(node)
         joiner.on_seeds = self.note_seeds
         if self.seeds is not None:
             self.note_seeds(self.seeds)
+
+    def _resume_keys(self, node: Node) -> None:
+        owner = self._owner
+        uncounted = (
+            key for key in owner.retired if key not in owner.removals
+        )  # from before 0.10.0
+        self.noted_removals = tuple(int(key, 16) for key in (*uncounted, *owner.removals))
+        node.key_changes.removals = self.noted_removals
+        node.key_returns.has_candidate = self._has_candidate
 
     async def close(self) -> None:
         """Write what is left. Idempotent."""
@@ -278,15 +304,22 @@ class Directory:
         await asyncio.sleep(DURATION)
         self._update(self._owner._replace(in_quarantine=False))
 
-    def note_keys(self, keys: Iterable[bytes]) -> None:
+    def note_keys(self, keys: Iterable[bytes], removals: tuple[int, ...]) -> None:
         """Follow a rotation, so that a later start with only the new key is no move."""
         before = self._keys
         self._keys = tuple(map(fingerprint, keys))
+        self.noted_removals = removals
         installed = set(self._keys).difference(before)
-        removed = tuple(key for key in before if key not in self._keys)
+        counted = tuple(f"{ident:016x}" for ident in removals)
+        removed = tuple(key for key in counted if key not in self._keys)
         retired = tuple(key for key in self._owner.retired if key not in installed)
-        held = remembered(self._owner.keys, self._keys)
-        self._update(self._owner._replace(keys=held, retired=remembered(retired, removed)))
+        self._update(
+            self._owner._replace(
+                keys=remembered(self._owner.keys, self._keys),
+                retired=remembered(retired, removed),
+                removals=counted,
+            )
+        )
 
     def note_admission(self) -> None:
         """Note that the pool lists this member with its node ID, so that a later rename is no copy."""
@@ -323,6 +356,10 @@ class Directory:
         previous, self._previous = self._previous, None
         given = _fingerprints(seeds)
         known = self._owner.seeds
+        returns = self._cluster.node.key_returns
+        if returns.has_candidate and has_new_seeds(self._owner, given):
+            returns.has_new_seeds = True
+            return  # they may lead to another pool, so the next start must find them new too
         if previous is not None and not self._cluster.node.has_joined:
             host, port = self._cluster.local_address
             own = _fingerprints((host, join_host_port(host, port)))
@@ -343,6 +380,10 @@ class Directory:
         if self._may_save and self.files.record and self._stored != [owner]:
             self._stored[:] = [owner]
             self._file.rewrite()
+
+
+def _is_local(bind: str) -> bool:
+    return ip_address(normal_ip(bind)).is_loopback
 
 
 def _fingerprints(seeds: Iterable[str]) -> tuple[str, ...]:

@@ -12,7 +12,8 @@ the result depends neither on time nor on the members that this one meets. Sever
 
 A stored keyring overrides the configured key, which is outdated after every rotation. The exception
 is a *new key*, one that the files have never known, on a member that has moved, or has a new name
-or node ID too. With the stored keyring, a staging clone would join production.
+or node ID too. With the stored keyring, a staging clone would join production. Any other member
+switches to its configured key only once a peer proves a rotation; see `gossip.serf.keys.returns`.
 
 Without a readable record, the files are taken as they are. The two changes that make a copy may come
 in two starts, unless the pool admitted the new node ID under the old name. A keyring file that was
@@ -35,6 +36,7 @@ __all__ = [
     "Home",
     "Owner",
     "compare",
+    "has_candidate",
     "has_new_seeds",
     "is_redirected",
     "remembered",
@@ -71,7 +73,8 @@ class Owner(NamedTuple):
         has_changed_id: it has had another node ID under this name, and no pool has admitted it since.
         late_tags: the keys of the tags that clients of an agent's RPC have ever changed.
         homes: of an agent's name and its former names. A clone finds its original there.
-        retired: the keys that were removed from the running member, and not installed again.
+        retired: the keys that were removed from this member or its peers, and not installed again.
+        removals: each removed key, once for each removal. Releases before 0.10.0 drop this field.
     """
 
     name: str
@@ -89,6 +92,7 @@ class Owner(NamedTuple):
     has_changed_id: bool = False
     late_tags: tuple[str, ...] = ()
     retired: tuple[str, ...] = ()
+    removals: tuple[str, ...] = ()
 
     @property
     def insists_on_keys(self) -> bool:
@@ -154,6 +158,21 @@ def _shares_a_key(record: Owner, start: Owner) -> bool:
     return not (keys and start.verifies) and not (record.keys and record.verifies)
 
 
+def has_candidate(record: Owner | None, start: Owner) -> bool:
+    """Whether a member with a stored keyring may switch to its first configured key.
+
+    After a rotation, the configuration often keeps the retired key. That is no candidate, or its
+    holders could make the member return to it. So a key outside the keyring counts only if it was
+    configured anew. Without a record, nothing tells an old key from a new one, so the configuration
+    must list the stored primary key after it.
+    """
+    if not (start.keys and start.configured) or start.configured[0] == start.keys[0]:
+        return False
+    if record is None:
+        return start.keys[0] in start.configured
+    return start.configured[0] in start.keys or start.configured[0] not in record.configured
+
+
 def has_new_seeds(record: Owner, seeds: tuple[str, ...]) -> bool:
     """Whether there are seeds, and the record has none of them."""
     return bool(seeds) and set(seeds).isdisjoint(record.seeds)
@@ -177,7 +196,11 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
     keys = start.configured if change.replaces_keyring else start.keys or start.configured
     in_quarantine = record.in_quarantine or record.datacenter != start.datacenter
     owner = start._replace(
-        keys=keys, in_quarantine=in_quarantine, late_tags=record.late_tags, retired=record.retired
+        keys=keys,
+        in_quarantine=in_quarantine,
+        late_tags=record.late_tags,
+        retired=record.retired,
+        removals=record.removals,
     )
     if change.move:
         if not set(keys).isdisjoint(record.keys):

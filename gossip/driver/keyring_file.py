@@ -14,7 +14,7 @@ from gossip.system.files import remove_unfinished, write_private
 from gossip.system.ownership import problem_with_file
 from gossip.system.tasks import Tasks
 from gossip.wire.keyring import Keyring, KeyringError, decode_key, encode_key, fingerprint
-lazy from gossip.serf.queries.keys import KeyChange
+lazy from gossip.serf.keys.changes import KeyChange
 
 __all__ = ["KeyringFile", "create_keyring", "read_keyring", "write_keyring"]
 

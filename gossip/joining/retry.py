@@ -245,9 +245,15 @@ class Joiner:
         ignore_old = self._skips_past(ignore_old_events=ignore_old_events, at_start=at_start)
         lookups = await self._look_up(seeds)
         targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
-        exchanges = node.join(list(targets)[:MAX_RESOLVED], self._clock(), ignore_old=ignore_old)
-        self.isolation.watch(exchanges)
-        if reached := await self._count_answers(exchanges):
+        dialed = list(targets)[:MAX_RESOLVED]
+        while True:
+            key = node.key_changes.keys[:1]
+            exchanges = node.join(dialed, self._clock(), ignore_old=ignore_old)
+            self.isolation.watch(exchanges)
+            reached = await self._count_answers(exchanges)
+            if reached or not await self._switches_from(key):
+                break
+        if reached:
             if problem := self._name_problem():
                 raise JoinError(problem)
             answered = [exchange.address for exchange in exchanges if exchange.error is None]
@@ -258,6 +264,17 @@ class Joiner:
             self.on_reached(answered)
             return reached
         raise _join_error(lookups, exchanges)
+
+    async def _switches_from(self, key: tuple[bytes, ...]) -> bool:
+        """After a failed join, wait to learn whether the configured key replaces this primary key."""
+        node = self._node
+        if node.key_returns.is_trying_candidate:
+            await self.until(
+                lambda: not (self._is_running and node.key_returns.is_trying_candidate),
+                node.config.tcp_timeout,
+            )
+            self._check_alive()
+        return node.key_changes.keys[:1] != key
 
     async def join_members(self, members: Mapping[str, str]) -> int:
         """`join` through addresses that may be out of date, given by the name of their member.
@@ -361,6 +378,7 @@ class Joiner:
             lookups = await self._look_up(seeds)
             seeker.note(self._addresses(lookups))
             addresses = seeker.addresses(seeds)
+            key = self._node.key_changes.keys[:1]
             if not seeker.answered.isdisjoint(addresses):
                 dials = []  # a round got an answer meanwhile
             elif attempt == 1:
@@ -376,6 +394,9 @@ class Joiner:
                 self.on_reached([at for at in seeker.addresses(seeds) if at in seeker.answered])
                 return reached
             self._check_alive()
+            if await self._switches_from(key):
+                attempt = 0
+                continue
             since, level = self._clock(), logging.DEBUG
             if attempt <= LOUD_ATTEMPTS or since >= warn_at:
                 level, warn_at = logging.WARNING, since + WARNING_INTERVAL

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from gossip.serf.keys.claims import CLAIMED
+
 __all__ = ["KeyResult"]
 
 
@@ -34,6 +36,11 @@ class KeyResult:
     def ok(self) -> bool:
         """Whether every member answered, and none refused."""
         return not self.num_errors and not self.missing
+
+    @property
+    def is_contested(self) -> bool:
+        """Whether a member refused because another change of the keys is running."""
+        return any(text.startswith(CLAIMED) for text in self.messages.values())
 
     @property
     def summary(self) -> str:

@@ -8,25 +8,22 @@ everywhere. A failed member would return with only old keys, so while there is o
 installed but not used. After a failed step the pools keep their current keys. All steps are
 idempotent.
 
-A member that arrives between the second install and the use is still locked out. The problem of
-the step that fails then names the repair.
-
-Two rotations at once would remove each other's keys. One that finds a key installed since its first
-listing therefore stops before it removes any. A key that was there before counts as old, because a
-stopped rotation leaves one too. So a rival that has installed its key earlier, and then pauses, can
-still lose it. Only a lock could prevent that.
+Each step that changes keys claims the members' keyrings, so a second rotation stops at its install;
+see `gossip.serf.keys.claims`. But Serf, Consul and 0.9.9 make no claims. So a rotation that finds a key
+installed since its first listing also stops, before it removes any. A key that was there before counts
+as old, because a stopped rotation leaves one too.
 """
 
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
-from typing import Literal, Protocol
-lazy from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from typing import Any, Literal, Protocol, Self
+lazy from collections.abc import AsyncGenerator, Coroutine, Generator, Sequence
 
 from gossip.errors import GossipError
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 lazy from gossip.keys.result import KeyResult
 
-__all__ = ["RotatedKeys", "RotationAction", "RotationError", "RotationStep", "rotate"]
+__all__ = ["RotatedKeys", "Rotation", "RotationAction", "RotationError", "RotationStep", "rotate"]
 
 type RotationAction = Literal["list", "install", "use", "verify", "remove"]
 
@@ -51,6 +48,9 @@ class RotatedKeys(Protocol):
 
     async def failed(self) -> Sequence[str]:
         """Members that failed and may come back with the keys that they had."""
+
+    async def release(self) -> None:
+        """End the claim that the steps have made, if any. It raises nothing: a claim also expires."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -80,9 +80,39 @@ class RotationStep:
         return fingerprint(self.key)
 
 
+class Rotation:
+    """A rotation that has not begun. `gossip.KeyManager.rotate` returns it.
+
+    Awaiting it runs all steps and returns them, or raises `RotationError` at the first that fails.
+    Iterating yields each step when it is over, and the one that is not `ok` is the last.
+    """
+
+    def __init__(self, steps: AsyncGenerator[RotationStep]) -> None:
+        self._steps = steps
+
+    def __await__(self) -> Generator[Any, None, list[RotationStep]]:
+        return self._run().__await__()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Coroutine[Any, Any, RotationStep]:
+        return self._steps.__anext__()
+
+    async def aclose(self) -> None:
+        """Stop between two steps, and let other changes of the keys run."""
+        await self._steps.aclose()
+
+    async def _run(self) -> list[RotationStep]:
+        steps = [step async for step in self._steps]
+        if steps and not steps[-1].ok:
+            raise RotationError(f"the rotation stopped at {steps[-1].action}: {steps[-1].problem}")
+        return steps
+
+
 async def rotate(
     keys: RotatedKeys, key: bytes, repair: str = _REPAIR
-) -> AsyncIterator[RotationStep]:
+) -> AsyncGenerator[RotationStep]:
     """Rotate to a key. `repair` says how the user returns to the ``{previous}`` key.
 
     Yields:
@@ -90,9 +120,12 @@ async def rotate(
     """
     async with aclosing(_steps(keys, key, repair)) as steps:
         async for step in steps:
-            yield step
             if not step.ok:
+                await keys.release()  # first, because the caller may not ask for a further step
+                yield step
                 return
+            yield step
+    await keys.release()
 
 
 async def _steps(keys: RotatedKeys, key: bytes, repair: str) -> AsyncGenerator[RotationStep]:

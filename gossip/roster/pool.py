@@ -36,6 +36,9 @@ class Pool(Protocol):
     def is_our_kind(self, name: str) -> bool:
         """Whether a listed member runs this software."""
 
+    def gossip_keys(self) -> tuple[bytes, ...]:
+        """Return this member's keys, primary first."""
+
     def query(
         self,
         name: str,

@@ -30,6 +30,7 @@ from gossip.wire.packet import PacketCodec
 from gossip.wire.pull import Announce, PullAnswer, PullMessage, PullRequest
 from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
 from gossip.wire.retained import RETAINED_QUERY, Comparison, decode_comparison
+from gossip.wire.retired import RetiredAnswer, RetiredRequest
 from gossip.wire.serf import Query, QueryResponse, Relay, SerfMessage, SerfType, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
 from gossip.wire.user_event import Stamp, read_stamp
@@ -179,6 +180,8 @@ def _serf(data: bytes) -> dict[str, Any]:
             for one in message.failures
         ]
         return {"serf_type": data[0], "serf_name": "failureAnswer", "body": {"Failures": rows}}
+    if isinstance(message, RetiredRequest | RetiredAnswer):
+        return {"serf_type": data[0], **_retired(message)}
     if isinstance(message, PullMessage | AskRequest | AskAnswer):
         ours = _pull(message) if isinstance(message, PullMessage) else _ask(message)
         return {"serf_type": data[0], **ours}
@@ -192,6 +195,18 @@ def _serf(data: bytes) -> dict[str, Any]:
         return described | {"body": _plain(header), "relayed": relayed}
     value, _ = unpack(data[1:], described["serf_name"])
     return described | {"body": _plain(value)} | _extras(message)
+
+
+def _retired(message: RetiredRequest | RetiredAnswer) -> dict[str, Any]:
+    if isinstance(message, RetiredRequest):
+        return {"serf_name": "retiredRequest", "body": {"From": message.sender}}
+    body = {
+        "From": message.sender,
+        "Retired": [f"{ident:016x}" for ident in message.retired],
+        "Spares": [f"{ident:016x}" for ident in message.spares],
+        "ListsAsker": message.lists_asker,
+    }
+    return {"serf_name": "retiredAnswer", "body": body}
 
 
 def _ask(message: AskRequest | AskAnswer) -> dict[str, Any]:

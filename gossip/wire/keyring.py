@@ -18,6 +18,7 @@ from gossip.errors import GossipError, WireError
 from gossip.wire.limits import KEY_SIZES
 
 __all__ = [
+    "UNDECRYPTABLE",
     "KeyInUseError",
     "KeyMissingError",
     "KeySizeError",
@@ -27,6 +28,7 @@ __all__ = [
     "encode_key",
     "fingerprint",
     "is_key_text",
+    "key_id",
 ]
 
 NONCE_SIZE: Final = 12
@@ -34,6 +36,8 @@ TAG_SIZE: Final = 16
 BLOCK_SIZE: Final = 16
 OVERHEAD: Final = 1 + NONCE_SIZE + TAG_SIZE
 """Bytes that the envelope of version 1 adds."""
+UNDECRYPTABLE: Final = "No installed keys could decrypt the message"
+"""memberlist's words, with which a peer also refuses a connection."""
 
 
 class KeyringError(GossipError):
@@ -55,6 +59,11 @@ class KeyInUseError(KeyringError):
 def fingerprint(key: bytes) -> str:
     """Name a key in logs without showing it: the first 8 bytes of its SHA-256 in hex."""
     return sha256(key).hexdigest()[:16]
+
+
+def key_id(key: bytes) -> int:
+    """Return a key's `fingerprint` as a number, which is how the wire and the core name it."""
+    return int(fingerprint(key), 16)
 
 
 def encode_key(key: bytes) -> str:
@@ -195,7 +204,7 @@ class Keyring:
             except self._rejections:
                 continue
             return plain if version else _unpad(plain)
-        raise WireError("No installed keys could decrypt the message", layer="encrypt", offset=1)
+        raise WireError(UNDECRYPTABLE, layer="encrypt", offset=1)
 
 
 def _unpad(plain: bytes) -> bytes:

@@ -11,7 +11,7 @@ import re
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.decode import Body
-from agent.http.api.key_operations import KEYRING_PATH, METHODS, error_text, operate
+from agent.http.api.key_operations import KEYRING_PATH, METHODS, KeyCommand, error_text, operate
 from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import proxy_header
@@ -53,6 +53,11 @@ async def keyring(call: Call) -> Reply:
 
     A list names each pool's failed members in ``FailedNodes``, if it has any. Consul's list never
     does, so ours has the header ``X-Gossip-Names-Failed: true``.
+
+    PUT and DELETE fail while another change of the keys is running, unless they have ``?force``.
+    ``gossip keyring`` uses three more parameters. With ``?probe``, Serf and Consul members answer a
+    GET without listing their keys. ``?claim=FINGERPRINT`` makes a change a step of the rotation to
+    that key, and a POST of that key with ``?unclaim`` ends the rotation.
     """
     operation = _OPERATIONS[call.method]
     text = ""
@@ -67,14 +72,17 @@ async def keyring(call: Call) -> Reply:
         key = decode_key(text) if text or operation != "list" else b""
     except KeyringError as error:
         raise HttpError(500, str(error)) from None
-    answers = await operate(
-        call.agent,
+    command = KeyCommand(
         operation,
         key,
-        relay_factor=relay_factor,
-        local_only=local_only or call.hops > 0,
-        token=call.token,
+        relay_factor,
+        call.token,
+        force=call.has("force"),
+        probe=operation == "list" and call.has("probe"),
+        claim=0 if operation == "list" else _claim_of(call),
+        release=operation == "install" and call.has("unclaim"),
     )
+    answers = await operate(call.agent, command, local_only=local_only or call.hops > 0)
     if operation == "list":
         _log_listing(call)
     if call.hops:
@@ -116,6 +124,13 @@ def relay_factor_of(call: Call) -> int:
             400, f"Invalid relay-factor: Relay factor must be in range: [0, {MAX_RELAY_FACTOR}]"
         )
     return factor
+
+
+def _claim_of(call: Call) -> int:
+    text = call.get("claim")
+    if text and not re.fullmatch(r"[0-9a-f]{16}", text):
+        raise HttpError(400, "Invalid claim: it is not the fingerprint of a key")
+    return int(text or "0", 16)
 
 
 def _local_only(call: Call) -> bool:

@@ -2,7 +2,6 @@
 
 outgoing  sends queries and collects their replies
 incoming  deduplicates, filters and answers them
-keys      the built-in queries that list or change the keyring
 views     the built-in query with which members compare their member lists
 
 It may import `gossip/serf/state.py` and the files below it, and `status/`. `outgoing` imports no other

@@ -26,13 +26,12 @@ CREATE_KEY = blocks("sh", page(GUIDE))[0]
 DEPLOY, FIRE = blocks("sh", section(GUIDE, "An agent beside your application"))
 (RETAIN,) = blocks("sh", section(GUIDE, "What a new pod gets"))
 (WITH_A_SERVER,) = blocks("sh", section(GUIDE, "With a server"))
-ROTATE, DELETE_OLD_VOLUME = blocks("sh", section(GUIDE, "Change the key"))
+(ROTATE,) = blocks("sh", section(GUIDE, "Change the key"))
 ROTATE_WITH_A_SERVER = (  # with the changes that the guide names
     ROTATE.replace("deploy/web -c agent", "gossip-0")
     .replace("web-gossip", "gossip-key")
     .replace("--from-file=chat-url", "")
 )
-(REPLACE_VOLUME,) = blocks("sh", section("reference/agents", "Containers"))
 
 ALIVE, LEFT = 1, 3
 CURL_CANNOT_CONNECT = "7"
@@ -387,20 +386,11 @@ def scale_stateful_set(space, size):
     one_pool(space, size)
 
 
-def test_a_volume_that_missed_a_rotation_is_replaced(space):
+def test_a_volume_that_missed_a_rotation_takes_the_key_of_the_secret(space):
     space.add_volumes(7)
     space.shell(WITH_A_SERVER)
     scale_stateful_set(space, 5)
     scale_stateful_set(space, 3)
     space.shell(ROTATE_WITH_A_SERVER)
 
-    # The guide's way deletes the old volume in time. gossip-4 gets its old one.
-    space.shell(f"{DELETE_OLD_VOLUME}kubectl scale sts/gossip --replicas=5")
-
-    until(lambda: "gossip-3" in space.ready_since())
-    until(lambda: "statuscode: 503" in space.shell("kubectl describe pod gossip-4"))
-    probe = f"curl -sS {space.address('gossip-4')}:8500/v1/agent/ready || true"
-    until(lambda: "key" in space.shell(probe))
-    assert "gossip-4" not in space.ready_since()
-    space.shell(REPLACE_VOLUME)
-    one_pool(space, 5)
+    scale_stateful_set(space, 5)  # both pods get their old volumes

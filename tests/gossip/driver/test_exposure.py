@@ -90,3 +90,24 @@ async def test_a_lost_keyring_does_not_turn_encryption_off(tmp_path, way_on):
     await bound_at(config.replace(**way_on), **files)
     async with Cluster(config, **files) as cluster:
         assert bool(cluster.gossip_keys()) == ("keys" in way_on)
+
+
+@pytest.mark.virtual_time
+async def test_a_missing_keyring_file_is_refused_beyond_loopback(tmp_path):
+    config, path = Config.lan("one", bind="0.0.0.0"), tmp_path / "keyring"
+
+    with pytest.raises(ConfigError, match=f"keyring file {path} is missing"):
+        await bound_at(config, keyring_file=path)
+
+    assert await bound_at(config.replace(verify_incoming=False), keyring_file=path)
+
+
+async def test_a_missing_keyring_file_is_accepted_on_loopback(tmp_path):
+    assert await bound_at(OPEN.replace(bind="127.0.0.1"), keyring_file=tmp_path / "keyring")
+
+
+def test_a_rotation_runs_in_a_call_of_a_sync_cluster():
+    with SyncCluster(OPEN.replace(bind="127.0.0.1", keys=KEY)) as member:
+        member.call(lambda cluster: cluster.keys.rotate(b"n" * 32))
+
+        assert member.gossip_keys() == (b"n" * 32,)

@@ -309,17 +309,17 @@ async def advance(steps: AsyncIterator[RotationStep], action: str) -> RotationSt
 @pytest.mark.virtual_time
 async def test_a_rotation_stops_before_it_removes_the_key_of_a_rival(start: Start) -> None:
     clusters = await pool(start, 3)
-    first, rival = clusters[0].keys.rotate(NEW), clusters[2].keys.rotate(THIRD)
+    first = clusters[0].keys.rotate(NEW)
     await advance(first, "list")
-    await advance(rival, "install")
+    await clusters[2].keys.install(THIRD)  # a rotation of Serf, Consul or 0.9.9 makes no claim
 
-    ends = [await advance(first, "remove"), await advance(rival, "remove")]
+    end = await advance(first, "remove")
 
     problem = (
         "the key with the fingerprint {} was installed meanwhile, maybe by another rotation: "
         "let that end, and rotate again"
     )
-    assert told(ends) == [("verify", problem.format(fingerprint(key))) for key in (THIRD, NEW)]
+    assert told([end]) == [("verify", problem.format(fingerprint(THIRD)))]
     assert [set(ring(cluster)) for cluster in clusters] == [{OLD, NEW, THIRD}] * 3
     assert all(step.ok for step in await steps_of(clusters[0], NEW))
     assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 3
@@ -364,6 +364,9 @@ async def test_a_key_counts_as_a_rivals_once_most_members_have_it(holders, stops
         async def failed(self):
             return []
 
+        async def release(self):
+            pass
+
     steps = [step async for step in rotate(Keys(), NEW)]
 
     assert ("installed meanwhile" in steps[-1].problem) == stops
@@ -380,6 +383,9 @@ async def test_a_list_that_stays_truncated_fails_the_rotation(invents_keys, list
 
         async def failed(self):
             return []
+
+        async def release(self):
+            pass
 
     steps = [step async for step in rotate(Keys(), NEW)]
 

@@ -21,12 +21,17 @@ class Machines:
         self.world = world
         self.folder = folder
         self.ran = []
+        self.encrypted = set()
 
     async def start(self, name, seed=None, **settings):
         async def deploy(event):
             self.ran.append(f"{name} {event.payload.decode()}")
 
         files = {one: self.folder / name / one for one in ("snapshot", "event_log", "keyring_file")}
+        if name not in self.encrypted and not settings.get("keys"):
+            del files["keyring_file"]  # naming it would demand a key
+        else:
+            self.encrypted.add(name)
         with self.world.on(name):
             cluster = Cluster(Config.lan(name, **settings), **files)
             cluster.on_event("deploy", deploy, latest=True)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from gossip.serf.queries.keys import MAX_KEYS, MAX_WAITING, KeyChange
+from gossip.serf.keys.changes import MAX_KEYS, MAX_WAITING, KeyChange
 from gossip.swim.outbox import Routine
 from gossip.wire.keyring import encode_key, fingerprint
 from gossip.wire.serf import KeyRequest, KeyResponse, Query, QueryResponse, decode_serf

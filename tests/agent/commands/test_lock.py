@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -9,6 +10,10 @@ import uuid
 
 import pytest
 
+from agent.commands.lock.recipes import Semaphore
+from agent.commands.support.client import Client
+from agent.commands.support.kv_client import KvClient
+from agent.process.watchdog import now
 from tests.agent.commands.test_process import ROOT
 from tests.support.agents import eventually
 from tests.support.prerequisites import require
@@ -147,3 +152,76 @@ def test_a_child_may_run_longer_than_the_ttl(gossip, prefix):
 def test_an_unset_variable_is_no_child(gossip):
     code, _, err = gossip("lock", "locks/backup", "")
     assert (code, "child command must be specified" in err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("words", "name"),
+    [
+        (["locks/a", "./dump", "--password=secret"], "Consul lock for './dump' at 'locks/a'"),
+        (["locks/a", " ./dump --password=secret"], "Consul lock for './dump' at 'locks/a'"),
+        (["locks/a", "PASSWORD='a secret' ./dump"], "Consul lock at 'locks/a'"),
+        (["-name=nightly -v", "locks/a", "./dump", "--password=secret"], "nightly -v"),
+    ],
+)
+def test_the_sessions_name_has_no_argument(gossip, monkeypatch, words, name):
+    names = []
+
+    def list_sessions(_context, _lock, lease, _interrupts):
+        listed = json.loads(gossip("session", "list", "-format=json").out)
+        names.extend(session["Name"] for session in listed if session["ID"] == lease.id)
+        return 0
+
+    monkeypatch.setattr("agent.commands.lock._run_child", list_sessions)
+    gossip("lock", *words)
+
+    assert names == [name]
+
+
+@pytest.fixture
+def contender(prefix):
+    """Makes a claim on a semaphore for two, with a session of its own."""
+    client = Client(os.environ["CONSUL_HTTP_ADDR"])
+
+    def make(delay="1m"):
+        body = json.dumps({"Behavior": "delete", "LockDelay": delay}).encode()
+        session = client.request("PUT", "/v1/session/create", {}, body=body).json()["ID"]
+        return Semaphore(KvClient(client, {}), prefix, session, 2)
+
+    return make
+
+
+def test_a_lost_holder_keeps_its_slot_while_others_come_and_go(gossip, contender):
+    lost, passing, second, third = (contender() for _ in range(4))
+    assert lost.acquire(0)
+    gossip("session", "destroy", lost.session)
+
+    assert passing.acquire(0), "a spare slot is taken at once"
+    passing.release()
+    assert second.acquire(0), "a released slot is taken at once"
+    assert not third.acquire(0)
+
+
+def test_a_lost_holder_may_release_its_slot_early(gossip, contender):
+    lost, second, third = (contender() for _ in range(3))
+    assert lost.acquire(0)
+    assert second.acquire(0)
+    gossip("session", "destroy", lost.session)
+    assert not third.acquire(0)
+
+    lost.release()
+
+    assert third.acquire(0)
+
+
+def test_a_lost_slot_is_free_after_the_lock_delay_and_leaves_no_key(gossip, contender, prefix):
+    lost, second, third = contender("100ms"), contender(), contender()
+    assert lost.acquire(0)
+    assert second.acquire(0)
+    gossip("session", "destroy", lost.session)
+
+    assert third.acquire(now() + 20)
+
+    for one in (second, third):
+        one.release()
+        gossip("session", "destroy", one.session)
+    assert gossip("kv", "get", "-recurse", prefix).out == ""

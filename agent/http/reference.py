@@ -42,6 +42,7 @@ OURS = frozenset(
         "/v1/event/retained/",
         "/v1/event/stream",
         "/v1/internal/acl",
+        "/v1/internal/check-status",
         "/v1/internal/late/",
         "/v1/internal/history/datacenters",
         "/v1/internal/overview/catalog",

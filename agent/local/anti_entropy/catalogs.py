@@ -12,7 +12,7 @@ from agent.decode import Body
 from agent.encode import to_utf8_with_question_marks
 from agent.forward.forwarder import NO_SERVERS
 from agent.model.definitions import service_entry
-from agent.model.entries import DiskError, NameTakenError, Registration, StoreError
+from agent.model.entries import DiskError, NameTakenError, Registration, StoreError, folded
 from agent.model.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.overload import OverloadError
 from agent.secrets.credentials import can_be_sent
@@ -24,6 +24,7 @@ lazy from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry, Servic
 lazy from agent.store.store import Store
 
 __all__ = [
+    "STATUS_PATH",
     "CatalogOfNode",
     "CatalogRefusedError",
     "ForwardedCatalog",
@@ -33,6 +34,8 @@ __all__ = [
     "StoredCatalog",
 ]
 
+STATUS_PATH = "/v1/internal/check-status"
+"""Where agents send `CatalogOfNode.write_status`. A server of release 0.9.9 answers 404."""
 TIMEOUT = 10.0
 """Seconds for one request to a server."""
 FOREIGN = (
@@ -46,11 +49,17 @@ class NobodyError(GossipError):
 
 
 class CatalogRefusedError(GossipError):
-    """The catalog rejected a request. `passing` means that a retry may succeed."""
+    """The catalog rejected a request.
 
-    def __init__(self, text: str, *, passing: bool) -> None:
+    Attributes:
+        passing: a retry may succeed.
+        is_denied: the token of a write is unknown or lacks a permission.
+    """
+
+    def __init__(self, text: str, *, passing: bool, is_denied: bool = False) -> None:
         super().__init__(text)
         self.passing = passing
+        self.is_denied = is_denied
 
 
 @dataclass(slots=True, frozen=True)
@@ -82,6 +91,13 @@ class CatalogOfNode(Protocol):
         Raises:
             CatalogRefusedError: the catalog rejected this write.
             GossipError: the catalog is unreachable.
+        """
+
+    async def write_status(self, write: Registration) -> None:
+        """Write only the status and output of those checks that the catalog already has.
+
+        This uses the agent's token, and needs no permission on the checks' services. It raises the
+        errors of `write`.
         """
 
 
@@ -120,6 +136,19 @@ class StoredCatalog:
             passing = isinstance(error, DiskError | NameTakenError)
             raise CatalogRefusedError(str(error), passing=passing) from None
 
+    async def write_status(self, write: Registration) -> None:
+        """See `CatalogOfNode`."""
+        stored = await self.read()
+        if stored.node is None or folded(stored.node.id) != folded(write.node.id):
+            raise CatalogRefusedError("the catalog has no node with this ID", passing=True)
+        checks = tuple(
+            replace(old, status=new.status, output=new.output)
+            for new in write.checks
+            if (old := stored.checks.get(new.check_id)) and old.service_id == new.service_id
+        )
+        if checks:
+            await self.write(Registration(node=stored.node, checks=checks, keep_node=True))
+
 
 class ForwardedCatalog:
     """The leader's catalog, reached by forwarding. `config` returns the current configuration."""
@@ -149,6 +178,15 @@ class ForwardedCatalog:
             path, data = "/v1/catalog/register", registration_data(write)
         else:
             path, data = "/v1/catalog/deregister", deregistration_data(write)
+        if not token and isinstance(write, Registration) and (write.service or write.checks):
+            token = self._config().acl_token
+        await self._put(path, data, token)
+
+    async def write_status(self, write: Registration) -> None:
+        """See `CatalogOfNode`."""
+        await self._put(STATUS_PATH, registration_data(write))
+
+    async def _put(self, path: str, data: Mapping[str, object], token: str = "") -> None:
         body = to_utf8_with_question_marks(json.dumps(data, ensure_ascii=False))
         if len(body) > MAX_BODY:
             raise CatalogRefusedError(
@@ -158,15 +196,14 @@ class ForwardedCatalog:
             raise CatalogRefusedError(
                 "the token is too long or has invalid characters", passing=False
             )
-        if not token and isinstance(write, Registration) and (write.service or write.checks):
-            token = self._config().acl_token
         answer = await self._request("PUT", path, body, token)
         if answer.status == 429:
             raise OverloadError(_text(answer))
         if answer.status != 200:
             # A token may be created, or given its rules, after the agent has started.
+            is_denied = answer.status == 403
             raise CatalogRefusedError(
-                _text(answer), passing=answer.status >= 500 or answer.status == 403
+                _text(answer), passing=is_denied or answer.status >= 500, is_denied=is_denied
             )
 
     async def _get(self, path: str) -> bytes:
@@ -208,6 +245,10 @@ class LeadersCatalog:
     async def write(self, write: CatalogWrite, token: str = "") -> None:
         """See `CatalogOfNode`."""
         await (self._own if self._leads() else self._others).write(write, token)
+
+    async def write_status(self, write: Registration) -> None:
+        """See `CatalogOfNode`."""
+        await (self._own if self._leads() else self._others).write_status(write)
 
 
 def _parse_state(name: str, known: bytes, checks: bytes) -> NodeState:

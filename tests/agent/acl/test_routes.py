@@ -132,6 +132,7 @@ CASES = [
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),
     Case("PUT catalog/deregister", "node:write", body={"Node": "far"}),
+    Case("PUT internal/check-status", "closed", body=NODE),
     Case("GET catalog/services", "service:read", "web"),
     *(
         Case(f"GET {path}", "node:read", "lead")

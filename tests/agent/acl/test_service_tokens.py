@@ -1,6 +1,8 @@
-"""A configured check uses the token of its service."""
+"""A configured check uses the token of its service. Its status outlasts that token."""
 
+import uuid
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -8,6 +10,9 @@ import pytest
 
 from agent.check_runners.alias import ask_catalog
 from agent.config.parse import parse
+from agent.local.anti_entropy.catalogs import STATUS_PATH, CatalogRefusedError, ForwardedCatalog
+from agent.model.entries import Registration, Status
+from agent.model.registrations import registration_data
 from tests.agent.acl.test_resolver import ACLS, APP, certificates, primary, put  # noqa: F401
 from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join
@@ -72,6 +77,87 @@ async def test_the_agents_token_still_writes_when_the_services_is_destroyed(lead
         await put(leader, "acl/update", {"ID": "agent", "Rules": f"{NODE} {APP}"})
         await put(leader, "acl/destroy/app", {})
         await fail_until_not_passing(one, leader)
+
+
+@pytest.fixture
+async def revoked(leader, client):
+    """An agent with a passing service, whose token no longer exists."""
+    async with client(f"service {{ {WEB} port = 80 check {{ {TTL} }} }}") as one:
+        await put(leader, "acl/destroy/app", {})
+        yield one
+
+
+def stored(leader):
+    return leader.store.catalog.check("web-1", "c")
+
+
+def own_write(leader, *checks, **node):
+    entry = replace(leader.store.catalog.node_entry("web-1"), **node)
+    return Registration(node=entry, checks=checks, keep_node=True)
+
+
+async def test_a_service_with_a_revoked_token_fails_and_passes_again(leader, revoked):
+    await revoked.put("/v1/agent/check/fail/c?token=master&note=down")
+    await eventually(lambda: stored(leader).status == "critical")
+    assert stored(leader).output == "down"
+
+    await put(revoked, "agent/check/pass/c", {})
+
+    await eventually(lambda: stored(leader).status == "passing")
+
+
+async def test_a_refused_new_port_lets_the_old_one_fail_but_not_pass(leader, revoked):
+    check = {"CheckID": "c", "TTL": "1h", "Status": "critical"}
+    service = {"Name": "web", "Port": 81, "Token": "app", "Check": check}
+    await put(revoked, "agent/service/register", service)
+    await put(revoked, "agent/check/fail/c", {})
+    await eventually(lambda: stored(leader).status == "critical")
+
+    await put(revoked, "agent/check/pass/c", {})
+    await revoked.agent.sync.wait_synced()
+
+    assert stored(leader).status == "critical"
+    assert leader.store.catalog.service("web-1", "web").port == 80
+
+
+async def test_a_server_without_the_route_leaves_the_refusal(leader, revoked, monkeypatch):
+    monkeypatch.setattr("agent.local.anti_entropy.catalogs.STATUS_PATH", "/v1/internal/unknown")
+
+    await put(revoked, "agent/check/fail/c", {})
+    await revoked.agent.sync.wait_synced()
+
+    assert revoked.agent.sync.refusals() == [("check", "c", "Permission denied")]
+    assert revoked.agent.sync.in_step
+    assert stored(leader).status == "passing"
+
+
+async def test_a_client_with_the_nodes_token_writes_no_status(leader, revoked):
+    body = registration_data(own_write(leader, replace(stored(leader), status=Status.CRITICAL)))
+
+    for one in (leader, revoked):
+        for path in ("catalog/register", STATUS_PATH.removeprefix("/v1/")):
+            assert (await put(one, path, body, "agent")).status == 403
+
+    assert stored(leader).status == "passing"
+
+
+async def test_an_agent_writes_only_the_status_of_its_existing_checks(leader, revoked):
+    config, before = revoked.agent.config, stored(leader)
+    catalog = ForwardedCatalog(revoked.agent.forwarder, lambda: config)
+    failing = replace(before, status=Status.CRITICAL, name="other", notes="other")
+
+    with pytest.raises(CatalogRefusedError, match="no node with this ID"):
+        await catalog.write_status(own_write(leader, failing, id=str(uuid.uuid4())))
+    with pytest.raises(CatalogRefusedError, match="Permission denied"):
+        await catalog.write_status(own_write(leader, failing, node="one"))
+    new, moved = replace(failing, check_id="new"), replace(failing, service_id="")
+    await catalog.write_status(own_write(leader, new, moved))
+    assert (stored(leader), leader.store.catalog.check("web-1", "new")) == (before, None)
+
+    await catalog.write_status(own_write(leader, failing))
+
+    after = stored(leader)
+    assert after == replace(before, status=Status.CRITICAL, modify_index=after.modify_index)
 
 
 async def test_a_clients_check_does_not_borrow_the_token():

@@ -15,6 +15,7 @@ import pytest
 from agent.config.http_tokens import HttpToken
 from agent.http.api.routes import ROUTES, new_router
 from agent.http.routing import Target
+from agent.local.anti_entropy.catalogs import STATUS_PATH
 from tests.agent.released.machines import SERVER, Machines
 from tests.support.hangups import MASTER, WORD, Write, play
 
@@ -247,7 +248,7 @@ def test_every_writing_route_has_a_case():
     assert covered == {
         (route.path, method)
         for route in (*ROUTES, *variants)
-        if route.writes
+        if route.writes and route.path != STATUS_PATH  # it refuses every HTTP client
         for method in route.methods.allowed(strict=True)
     }
 

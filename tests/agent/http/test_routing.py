@@ -242,6 +242,7 @@ METHODS = {
     "/v1/acl/list": "GET",
     "/v1/acl/replication": "GET",
     "/v1/internal/acl": "GET",
+    "/v1/internal/check-status": "PUT",
 }
 
 

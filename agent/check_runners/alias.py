@@ -3,8 +3,9 @@
 Node checks count for each of the node's services. Other alias checks are ignored, because two of
 them could keep each other critical forever.
 
-An alias that one of ``http_tokens`` registered must not read for it, so it quotes only the checks
-of its own service. It still mirrors any status, or it would take a working service out of DNS.
+An alias must not read for the client that registered it. With ACLs, it quotes the checks of its own
+service, and those that its token may read. With one of ``http_tokens``, it quotes only the former.
+It still mirrors any status, or it would take a working service out of DNS.
 """
 
 import json
@@ -32,12 +33,20 @@ class Aliased(NamedTuple):
     output: str
     service_id: str
     kind: str
+    service_name: str = ""
 
 
 def judge(
-    check: CheckDefinition, node: str, services: Iterable[str], found: Iterable[Aliased]
+    check: CheckDefinition,
+    node: str,
+    services: Iterable[str],
+    found: Iterable[Aliased],
+    may_read: Callable[[Aliased], bool] = lambda _: True,
 ) -> Result:
-    """Compute an alias check's result from the target node's service IDs and checks."""
+    """Compute an alias check's result from the target node's service IDs and checks.
+
+    `may_read` applies the alias's ACL token, unless the catalog has already done so.
+    """
     service = check.alias_service
     if service and service not in services:
         return Result(Status.CRITICAL, f"Service {service} could not be found on node {node}")
@@ -50,16 +59,19 @@ def judge(
         for one in relevant:
             if one.status is status:
                 worst = Status.WARNING if status is Status.WARNING else Status.CRITICAL
-                if not _may_quote(check, one):
+                if not _may_quote(check, one, may_read):
                     return Result(worst, "Aliased check failing")
                 return Result(worst, f'Aliased check "{one.name}" failing: {one.output}')
     return Result(Status.PASSING, "All checks passing." if relevant else "No checks found.")
 
 
-def _may_quote(check: CheckDefinition, aliased: Aliased) -> bool:
-    if check.registrant is None or not check.registrant.token:
-        return True
-    return not check.alias_node and aliased.service_id == check.service_id
+def _may_quote(
+    check: CheckDefinition, aliased: Aliased, may_read: Callable[[Aliased], bool]
+) -> bool:
+    if not check.alias_node and aliased.service_id == check.service_id:
+        return True  # both checks have the same readers
+    has_http_token = check.registrant is not None and bool(check.registrant.token)
+    return not has_http_token and may_read(aliased)
 
 
 async def ask_catalog(

@@ -20,6 +20,7 @@ __all__ = [
     "filter_room",
     "name_order",
     "named_by",
+    "names_in",
     "node_filters",
     "part_id",
     "why_unnameable",
@@ -99,6 +100,20 @@ def _common_end(names: Sequence[str]) -> str:
 def named_by(pattern: str) -> str:
     """Return the name that `filter_for` was given alone."""
     return re.sub(r"\\(.)", r"\1", pattern[1:-1])
+
+
+def names_in(pattern: str) -> list[str] | None:
+    """Return the names that `filter_for` makes this pattern of, or None if there are no such names."""
+    if pattern == _NOBODY:
+        return []
+    word = rf"(?:\\.|[^{re.escape(_SPECIAL)}])*+"
+    found = re.fullmatch(rf"(?s)\^({word})(?:\(\?:({word}(?:\|{word})*+)\)({word}))?\$", pattern)
+    if found is None:
+        return None
+    start, middles, end = found.groups("")
+    quoted = (f"^{start}{middle}{end}$" for middle in re.findall(rf"(?s)({word})\|", f"{middles}|"))
+    names = list(map(named_by, quoted))
+    return names if filter_for(names) == pattern else None
 
 
 def node_filters(names: Sequence[str], room: int) -> Iterator[str]:

@@ -6,6 +6,7 @@ from typing import Any, AnyStr
 from weakref import WeakKeyDictionary
 lazy from collections.abc import Callable, Hashable
 
+from agent.acl.node_filters import reads_all_nodes
 lazy from agent.acl.rights import Rights
 lazy from gossip.delivery.event_feed import EventFeed
 lazy from gossip.serf.event_log.entries import Entry
@@ -58,8 +59,10 @@ def shared_json(log: EventFeed) -> SharedJson:
 
 
 def entry_key(entry: Entry, rights: Rights | None) -> Hashable:
-    """Return a key that is equal for all tokens to which an entry of the log looks the same."""
-    origin = getattr(entry, "origin", None) or ""
+    """Return a key that is equal only for tokens to which an entry of the log looks the same.
+
+    A token's rights on nodes decide whether it sees the entry's origin and its node filter.
+    """
     # A gap has the cursor of the last entry that it stands for.
     missed = getattr(entry, "missed", None)
-    return entry.cursor, missed, rights is None or rights.reads("node", origin)
+    return entry.cursor, missed, None if reads_all_nodes(rights) else rights

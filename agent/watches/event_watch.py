@@ -6,11 +6,13 @@ import math
 from functools import lru_cache, partial
 lazy from collections.abc import Awaitable, Callable
 
+from agent.acl.node_filters import shown_event
 from agent.encode import to_utf8
 from agent.events.recent import RING_SIZE, event_index
 from agent.events.rendering import render_event
 from agent.watches.progress import News
 from agent.watches.serf_handlers import event_variables
+lazy from agent.acl.rights import Rights
 lazy from agent.model.watches import Plan
 lazy from agent.watches.plan_runner import PlanRunner
 lazy from gossip.consul_events import FiredEvent
@@ -18,9 +20,6 @@ lazy from gossip.handlers.event_reader import Begin, EventReader
 lazy from gossip.handlers.selection import Taken
 lazy from gossip.system.tasks import Tasks
 lazy from gossip.wire.receipt import Receipt
-
-type Shows = Callable[[str], bool]
-"""Tells whether a token may read the events with a name."""
 
 __all__ = ["watch_events"]
 
@@ -36,13 +35,13 @@ BURST = 20
 async def watch_events(
     runner: PlanRunner,
     reader: EventReader,
-    rights: Callable[[], Awaitable[Shows]],
+    get_rights: Callable[[], Awaitable[Rights | None]],
     handle: Callable[[News, Begin], Awaitable[Receipt]],
     tasks: Tasks,
 ) -> None:
     """Run `handle` at once, after each edit and for new events, until cancelled.
 
-    `rights` is asked before each run, because the token may have changed.
+    `get_rights` is asked before each run, because the token may have changed. It returns None without ACLs.
     """
     index = event_index(())
     tried: Plan | None = None
@@ -60,17 +59,18 @@ async def watch_events(
         reader.recover()
         while True:
             plan = runner.plan
-            shows = await rights()
+            rights = await get_rights()
+            shows = partial(_may_read, rights)
             if plan is not runner.plan:
                 continue
             reader.wake.clear()
             if reader.to_repeat is None:
                 events, parts = await _next_run(
-                    reader, shows, may_skip=all(map(shows, plan.latest))
+                    reader, rights, may_skip=all(map(shows, plan.latest))
                 )
             else:
                 events = [taken for taken in reader.to_repeat if shows(taken.event.name)]
-                parts = [_json(taken.event) for taken in events]
+                parts = [_json(shown_event(taken.event, rights)) for taken in events]
             if events:
                 index = event_index([events[-1].event])
             if events or plan is not tried or (plan.idempotent and reader.missed):
@@ -88,8 +88,12 @@ async def watch_events(
     await tasks.repeat("a watch", follow)
 
 
+def _may_read(rights: Rights | None, name: str) -> bool:
+    return rights is None or rights.reads("event", name)
+
+
 async def _next_run(
-    reader: EventReader, shows: Shows, *, may_skip: bool
+    reader: EventReader, rights: Rights | None, *, may_skip: bool
 ) -> tuple[list[Taken], list[bytes]]:
     """Take the events of one run. Return them, and the JSON of each.
 
@@ -101,8 +105,8 @@ async def _next_run(
     while len(events) < MAX_EVENTS and (
         taken := await reader.take(end, past_losses=not events, may_skip=may_skip)
     ):
-        if shows(taken.event.name):
-            part = _json(taken.event)
+        if _may_read(rights, taken.event.name):
+            part = _json(shown_event(taken.event, rights))
             size += len(part) + 1
             if size > MAX_BYTES and events:
                 reader.undo_take(taken)

@@ -22,8 +22,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.virtual_time]
 
 MARK = "xyzzy"
 """Part of the name of each hidden member. No request has it."""
-SELECTOR = re.compile(r'"NodeFilter": ?"[^"]*"')
-"""An event's selector is part of the event. That of a rollout's turn names its member."""
 ALIVE, FAILED, LEFT, MOVED = (f"w{MARK}-{number}" for number in range(4))
 ACLS = {
     "acl_datacenter": "dc1",
@@ -133,7 +131,7 @@ async def fleet(tmp_path, monkeypatch):
 
 def names_a_hidden_member(text):
     """Payloads are in base64. That of a hidden member's answer begins with its name."""
-    return MARK in SELECTOR.sub("", text) or base64.b64encode(f"w{MARK}".encode()).decode() in text
+    return MARK in text or base64.b64encode(f"w{MARK}".encode()).decode() in text
 
 
 async def leaks(one, token, rests, only=None):
@@ -219,3 +217,44 @@ async def test_a_retained_event_keeps_its_payload_and_selector_and_a_readable_or
         ("djE=", f"-member={ALIVE}", None),
         ("djI=", "", "one"),
     ]
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        "list?",
+        "list?pretty",
+        "list?detailed",
+        "feed?after=oldest",
+        "feed?consumer=shop",
+        "stream?id=0.CURSOR",
+        "stream?id=0.CURSOR&detailed",
+    ],
+)
+async def test_readers_with_different_rights_share_no_node_filter(pair, target):
+    one, _ = pair
+    cursor = (await put(one, "event/consumer/shop?name=deploy")).json["Cursor"]
+    await put(one, "event/fire/deploy?where=dc=dc1")
+    await put(one, "event/fire/deploy?node=on.")
+    target = f"/v1/event/{target.replace('CURSOR', cursor)}"
+
+    filters = []
+    for headers in ({}, {"X-Consul-Token": MOST.secret}, {}):
+        _, text = await answer_of(one, "GET", target, headers)
+        filters.append(re.findall(r'"NodeFilter": ?"([^"]*)"', text))
+
+    whole = [f"^(?:one|{ALIVE})$", "on."]
+    assert filters == [whole, ["(hidden)", "on."], whole]
+
+
+async def test_a_retry_does_not_show_the_members_of_the_first_request(pair):
+    one, hidden = pair
+    target = f"event/fire/deploy?where=dc=dc1&id={ID}"
+    await put(one, target)
+    await put(hidden, "agent/leave")
+    await eventually(lambda: one.agent.cluster.member(ALIVE).status.name == "LEFT")
+
+    answer = await put(one, f"{target}&token={MOST.secret}")
+
+    assert answer.json["NodeFilter"] == "(hidden)"
+    assert MARK not in answer.text

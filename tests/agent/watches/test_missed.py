@@ -187,6 +187,22 @@ async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None
     assert names == [[["a", "b"]], [["a"]], [[]], []]
 
 
+async def test_a_watch_gets_no_node_filter_with_members_that_it_may_not_read(tmp_path):
+    acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
+    files = {token: tmp_path / f"told-{token}" for token in ("master", "reader")}
+    plans = [shell(f"cat >>{file}", token=token) for token, file in files.items()]
+    rules = json.dumps({"ID": "reader", "Rules": 'event "" { policy = "read" }'}).encode()
+    async with running("one", server=True, bootstrap=True, **acls) as one:
+        await eventually(lambda: one.agent.serving_store is not None)
+        await one.put("/v1/acl/update?token=master", rules)
+        await one.put("/v1/event/fire/a?where=dc=dc1&token=master")
+        await eventually(lambda: len(one.agent.events))
+        async with watching(one, *plans):
+            await eventually(lambda: all(map(told, files.values())))
+
+    assert [told(file)[0][0]["NodeFilter"] for file in files.values()] == ["^one$", "(hidden)"]
+
+
 async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:

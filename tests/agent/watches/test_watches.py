@@ -40,7 +40,7 @@ def shell(text: str, kind: str = "event", **keys: Any) -> Plan:
 async def watching(one: TestAgent, *plans: Plan) -> AsyncIterator[Watches]:
     """The watches that an agent has while it runs."""
     watches = one.monitor.watches = Watches(
-        one.http.ask, one.agent.cluster, None, one.agent.readable_events
+        one.http.ask, one.agent.cluster, None, one.agent.watch_rights
     )
     watches.follow(plans)
     try:

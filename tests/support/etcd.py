@@ -10,6 +10,7 @@ from agent.config.etcd import EtcdSettings
 from agent.store import transfer
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
+from agent.store.etcd.upkeep import USED
 from agent.store.store import Store
 from agent.store.writes import KeyOperation
 from simulations.peers.etcd import EtcdCluster
@@ -52,6 +53,13 @@ async def leading(store, name="a"):
 
 def put(key, value=b""):
     return KeyOperation("set", key, value)
+
+
+async def fill_to(store, size):
+    """Write keys until etcd uses `size` bytes."""
+    client = store.engine.client
+    while (await client.metrics(client.members[0], 30))[USED] < size:
+        await store.write(put(f"fill/{store.index}", bytes(100_000)))
 
 
 def contents(store):

@@ -1,5 +1,9 @@
 """Looking after etcd: compaction, known bugs, and the health of its members.
 
+A compaction discards the history of all keys, and other programs may need theirs. So an etcd that has
+keys outside ``gossip/``, or does not let this user look, is compacted only when it is half full. A full
+etcd would refuse the writes of all its programs.
+
 If etcd denies its status to the user, each member is judged by a quorum read. The report then omits
 the member's role, version and size.
 """
@@ -12,7 +16,14 @@ from typing import NamedTuple
 lazy from collections.abc import Callable
 
 from agent.logs.lines import Value
-from agent.store.etcd.client import EtcdClient, EtcdError, ForbiddenError, encode
+from agent.store.etcd.client import (
+    PREFIX,
+    EtcdClient,
+    EtcdError,
+    ForbiddenError,
+    encode,
+    prefix_end,
+)
 from agent.store.etcd.records import HEAD
 
 __all__ = ["MemberHealth", "compact", "inspect_members", "log_version"]
@@ -24,10 +35,10 @@ KEPT_INTERVALS = 2
 """One minute of history stays. A server that is cut off for longer reloads."""
 COMPACT_TIMEOUT = 10.0
 STATUS_TIMEOUT = 1.0
-_NEEDS_ROOT = (
-    "this etcd lets only its root role compact; start etcd with --auto-compaction-retention=5m"
-    " and set store_compact = false"
-)
+QUOTA = "etcd_server_quota_backend_bytes"
+USED = "etcd_mvcc_db_total_size_in_use_in_bytes"
+"""Unlike the size of etcd's file, this metric falls after a compaction."""
+_LET_ETCD_COMPACT = "start etcd with --auto-compaction-retention=5m and set store_compact = false"
 _FIXED_IN = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
 """First releases without stale quorum reads after a pause or a change of leader."""
 
@@ -52,35 +63,75 @@ async def compact(
     """Discard old history while this server leads. By default etcd keeps it until it is full."""
     revisions: deque[int] = deque(maxlen=KEPT_INTERVALS)
     done, reported = 0, ""
+    is_keeping_reported = False
     while True:
         current = revision()
         if revisions and current < revisions[-1]:
             revisions.clear()  # etcd was restored, and does not have them yet
         if len(revisions) == KEPT_INTERVALS and revisions[0] != done and leads():
-            problem = await _compact(client, revisions[0])
-            if not problem:
-                done = revisions[0]
-            elif problem != reported:
-                log.warning(
-                    "cannot compact etcd, whose history grows until it is full error=%s",
-                    Value(problem),
-                )
-            reported = problem
+            try:
+                reason = await _why_keep_history(client)
+                if not reason:
+                    await _compact(client, revisions[0])
+            except EtcdError as error:
+                if str(error) != reported:
+                    log.warning(
+                        "cannot compact etcd, whose history grows until it is full error=%s",
+                        Value(error),
+                    )
+                reported = str(error)
+            else:
+                done, reported = revisions[0], ""
+                if reason and not is_keeping_reported:
+                    is_keeping_reported = True
+                    log.warning(
+                        "etcd is not compacted until it is half full, because %s; %s",
+                        reason,
+                        _LET_ETCD_COMPACT,
+                    )
         revisions.append(current)
         await asyncio.sleep(COMPACT_INTERVAL)
 
 
-async def _compact(client: EtcdClient, revision: int) -> str:
-    """Return why the history before a revision stays; empty if it is gone."""
+async def _why_keep_history(client: EtcdClient) -> str:
+    """Return why the history stays for now; empty if it may go. Raises `EtcdError`."""
+    try:
+        if not await _has_other_keys(client):
+            return ""
+        reason = "another program has keys there"
+    except ForbiddenError:
+        reason = "store_user may not see whether another program has keys there"
+    return "" if await _is_half_full(client) else reason
+
+
+async def _has_other_keys(client: EtcdClient) -> bool:
+    # A zero byte is the first key, and as the end of a range it means no end.
+    for start, end in ((b"\0", PREFIX), (prefix_end(PREFIX), b"\0")):
+        request = {"key": encode(start), "range_end": encode(end), "limit": 1, "keys_only": True}
+        if (await client.ask(client.members[0], "kv/range", request, COMPACT_TIMEOUT)).get("kvs"):
+            return True
+    return False
+
+
+async def _is_half_full(client: EtcdClient) -> bool:
+    """Ask the metrics: etcd's status has no quota before 3.6, and may need the root role."""
+    member = client.members[0]
+    metrics = await client.metrics(member, COMPACT_TIMEOUT)
+    if USED not in metrics or QUOTA not in metrics:
+        raise EtcdError(f"{member}: /metrics does not say how full etcd is; {_LET_ETCD_COMPACT}")
+    return 0 < metrics[QUOTA] <= 2 * metrics[USED]  # a negative quota is no limit
+
+
+async def _compact(client: EtcdClient, revision: int) -> None:
+    """Discard the history before a revision. Raises `EtcdError`."""
     member = client.members[0]
     try:
         await client.ask(member, "kv/compaction", {"revision": revision}, COMPACT_TIMEOUT)
     except ForbiddenError:
-        return _NEEDS_ROOT
+        raise EtcdError(f"this etcd lets only its root role compact; {_LET_ETCD_COMPACT}") from None
     except EtcdError as error:
         if "has been compacted" not in str(error):  # else another program was first
-            return str(error)
-    return ""
+            raise
 
 
 async def inspect_members(client: EtcdClient) -> tuple[list[MemberHealth], int]:

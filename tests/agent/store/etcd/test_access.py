@@ -1,6 +1,7 @@
 """Addresses, passwords, TLS and Unix sockets."""
 
 import asyncio
+import os
 import re
 
 import pytest
@@ -9,11 +10,12 @@ from aiohttp.test_utils import RawTestServer
 
 from agent.config.etcd import EtcdSettings, parse_members
 from agent.store.etcd.client import EtcdClient, EtcdError, span
+from agent.store.etcd.upkeep import QUOTA
 from gossip.errors import ConfigError
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from tests.support.agents import eventually
-from tests.support.etcd import etcd_cluster, leading, opened, put, swap_disk
+from tests.support.etcd import etcd_cluster, fill_to, leading, opened, put, swap_disk
 from tests.support.tls import Certificates
 
 LOGIN = {"user": "gossip", "password": "s3cret"}
@@ -68,6 +70,8 @@ async def test_a_store_connects_through_a_unix_socket():
     with ScratchFolder("etcd-") as folder:
         async with etcd_cluster(folder, sockets=True) as etcd, opened(etcd.url()) as store:
             assert (await store.write(put("k"))).index == 2
+            client = store.engine.client
+            assert (await client.metrics(client.members[0], 30))[QUOTA] == 2**31
 
 
 @pytest.mark.system
@@ -98,7 +102,9 @@ async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
     tmp_path, caplog, monkeypatch
 ):
     monkeypatch.setattr("agent.store.etcd.upkeep.COMPACT_INTERVAL", 0.05)
-    async with etcd_cluster(tmp_path, 1, "--bcrypt-cost=4") as etcd:
+    async with etcd_cluster(
+        tmp_path, 1, "--bcrypt-cost=4", "--quota-backend-bytes=4000000"
+    ) as etcd:
         version = (await etcd.members[0].call("maintenance/status"))["version"]
         major, minor, patch = map(int, re.findall(r"\d+", version)[:3])
         needs_root = patch >= {(3, 4): 42, (3, 5): 28, (3, 6): 9}.get((major, minor), 0)
@@ -114,9 +120,15 @@ async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
                 except EtcdError as error:
                     return "compacted" in str(error)
 
-            await eventually(
-                (lambda: "cannot compact" in caplog.text) if needs_root else is_compacted
-            )
+            async def has_tried():
+                await store.write(put("k", os.urandom(8)))  # an idle etcd is not asked again
+                return "cannot compact" in caplog.text if needs_root else await is_compacted()
+
+            await eventually(lambda: "store_user may not see whether another" in caplog.text)
+            assert not await is_compacted()
+            caplog.clear()
+            await fill_to(store, 2_200_000)
+            await eventually(has_tried, every=0.05)
             (member,), spare = await store.engine.inspect()
             assert (member.problem, spare) == ("", 0)
             assert caplog.text.count("--auto-compaction-retention") == needs_root

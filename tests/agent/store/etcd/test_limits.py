@@ -20,14 +20,14 @@ from agent.model.entries import (
 )
 from agent.store import transfer
 from agent.store.etcd import snapshot, upkeep
-from agent.store.etcd.client import EtcdClient, span
+from agent.store.etcd.client import EtcdClient, EtcdError, encode, span
 from agent.store.rules.draft import Draft
 from agent.store.sqlite import Loaded
 from agent.store.writes import CreateSession, EndSessions, KeyOperation, Txn
 from gossip.errors import GossipError
 from tests.support import internals
 from tests.support.agents import eventually
-from tests.support.etcd import contents, etcd_cluster, leading, opened, put
+from tests.support.etcd import contents, etcd_cluster, fill_to, leading, opened, put
 
 pytestmark = pytest.mark.system
 
@@ -225,3 +225,92 @@ async def test_a_revision_from_before_a_restore_is_not_compacted(etcd, a, monkey
         compacting.cancel()
         await asyncio.wait([compacting])
     assert "cannot compact" not in caplog.text
+
+
+def record_requests(store, monkeypatch):
+    """Return a list that gets the path of each request that the compaction sends."""
+    ask, paths = store.engine.client.ask, []
+
+    async def counted(member, path, body, seconds):
+        if seconds == upkeep.COMPACT_TIMEOUT:
+            paths.append(path)
+        return await ask(member, path, body, seconds)
+
+    monkeypatch.setattr(store.engine.client, "ask", counted)
+    return paths
+
+
+async def run_rounds(store, count):
+    """Let a leader's compaction run for some intervals, without writes in between."""
+    rounds = []
+
+    def revision():
+        rounds.append(store.engine.follower.revision)
+        return rounds[-1]
+
+    compacting = asyncio.create_task(upkeep.compact(store.engine.client, revision, lambda: 1))
+    try:
+        await eventually(lambda: len(rounds) > count, within=30)
+    finally:
+        compacting.cancel()
+        await asyncio.wait([compacting])
+
+
+@pytest.mark.parametrize("other", [b"/registry/pods", b"gossip0"])
+async def test_history_stays_while_another_program_has_a_key(etcd, a, monkeypatch, caplog, other):
+    monkeypatch.setattr(upkeep, "COMPACT_INTERVAL", 0.01)
+    call, key = etcd.members[0].call, {"key": encode(other)}
+    await call("kv/put", key)
+    await call("kv/put", {"key": encode(b"gossip/dc2/k/x")})
+    await a.write(put("k"))
+    await eventually(lambda: a.engine.follower.revision >= 5)
+    requests = record_requests(a, monkeypatch)
+
+    await run_rounds(a, 8)
+
+    assert not await is_compacted(etcd)
+    assert caplog.text.count("until it is half full") == 1
+    assert len(requests) <= 2, "an idle store is not asked again"
+    await call("kv/deleterange", key)
+    await run_rounds(a, 3)
+    assert await is_compacted(etcd), "another datacenter is no other program"
+
+
+async def test_a_shared_etcd_is_compacted_once_it_is_half_full(tmp_path, monkeypatch):
+    monkeypatch.setattr(upkeep, "COMPACT_INTERVAL", 0.01)
+    async with (
+        etcd_cluster(tmp_path, 1, "--quota-backend-bytes=4000000") as etcd,
+        opened(etcd.url()) as store,
+    ):
+        await etcd.members[0].call("kv/put", {"key": encode(b"other")})
+        for size, is_due in ((1_500_000, False), (2_400_000, True)):
+            await fill_to(store, size)
+            await run_rounds(store, 3)
+            assert await is_compacted(etcd) is is_due
+
+
+@pytest.mark.parametrize("failing", ["keys", "metrics", "quota"])
+async def test_an_error_is_no_permission_to_compact(etcd, a, monkeypatch, caplog, failing):
+    monkeypatch.setattr(upkeep, "COMPACT_INTERVAL", 0.01)
+    client, ask = a.engine.client, a.engine.client.ask
+
+    async def asked(member, path, body, seconds):
+        if failing == "keys" and path == "kv/range" and seconds == upkeep.COMPACT_TIMEOUT:
+            raise EtcdError("timed out")
+        return await ask(member, path, body, seconds)
+
+    async def metrics(_member, _seconds):
+        if failing == "metrics":
+            raise EtcdError("timed out")
+        return {upkeep.USED: 2.0**40}
+
+    await etcd.members[0].call("kv/put", {"key": encode(b"other")})
+    await a.write(put("k"))
+    await eventually(lambda: a.engine.follower.revision >= 4)
+    monkeypatch.setattr(client, "ask", asked)
+    monkeypatch.setattr(client, "metrics", metrics)
+
+    await run_rounds(a, 5)
+
+    assert not await is_compacted(etcd)
+    assert caplog.text.count("cannot compact") == 1

@@ -28,7 +28,7 @@ async def test_each_release_opens_the_note_and_the_store_of_the_other(
             "-serf-wan-port=-1",
             f"-store={etcd.url()}",
         ]
-        for number, command in enumerate((previous_release, OURS, previous_release)):
+        for number, command in enumerate((previous_release, OURS) * 2):
             one = our_agent(
                 "a",
                 ports=ports,

@@ -50,6 +50,7 @@ __all__ = [
     "HEAD",
     "IDENTITY",
     "MARKERS",
+    "MAX_WRITERS",
     "NOTES",
     "Head",
     "Note",
@@ -58,6 +59,7 @@ __all__ = [
     "decode_records",
     "deleted_ranges",
     "encode_note",
+    "index_in",
     "name_of",
     "new_identity",
     "node_prefix",
@@ -68,7 +70,7 @@ FORMAT = 1
 HEAD, NOTES, MARKERS = b"last", b"notes", b"t/"
 IDENTITY = MARKERS + b"id"
 MAX_WRITERS = 16
-"""Servers whose last transaction the head remembers."""
+"""Writers whose last transaction the head remembers. Each start of a server is a new writer."""
 
 Record = (
     NodeEntry
@@ -109,10 +111,11 @@ class Head:
 
     Attributes:
         index: of the last write.
-        id: random, and unique to the transaction.
+        id: random, and unique to the transaction. That of a server also has the index; see `index_in`.
         after: `id` of the previous head. With `puts` it reveals events that a watch has lost.
         puts: number of other records that the transaction wrote.
-        writers: the last `id` of each server, from which it learns the outcome of a lost request.
+        writers: the last `id` of each writer, the latest writer last. From it, a server learns the
+            outcome of a lost request, and whether the store still has a write that it has seen.
         restored: index of the last restore. No key reports a lower modify index.
         copying: `gossip store copy` has not finished.
     """
@@ -150,7 +153,8 @@ class Head:
 
     def successor(self, index: int, puts: int, writer: str) -> Head:
         """Return the head for the next transaction."""
-        head = Head(index, after=self.id, puts=puts, restored=self.restored)
+        mark = f"{os.urandom(8).hex()}@{index}"
+        head = Head(index, mark, after=self.id, puts=puts, restored=self.restored)
         others = [pair for pair in self.writers.items() if pair[0] != writer]
         head.writers = dict([*others[1 - MAX_WRITERS :], (writer, head.id)])
         return head
@@ -160,6 +164,12 @@ class Head:
         """Return a head beyond every index that clients may hold. Servers reload when they see it."""
         restored = index_after_restore(index)
         return cls(restored, restored=restored)
+
+
+def index_in(head_id: str) -> int | None:
+    """Return the index in the `Head.id` of a server's transaction. Release 0.9.9 wrote none."""
+    index = head_id.partition("@")[2]
+    return int(index) if index.isdecimal() else None
 
 
 def new_identity() -> dict[bytes, bytes]:

@@ -15,12 +15,14 @@ class Seen:
         index: of the last write.
         identity: see `Snapshot.identity`. None if only the revision is known.
         is_unused: the store had nothing that its agents would not write again.
+        writers: `Head.writers` at that write.
     """
 
     revision: int = field(default=0, compare=False)
     index: int = 0
     identity: str | None = None
     is_unused: bool = False
+    writers: dict[str, str] = field(default_factory=dict)
 
 
 NOTHING_SEEN = Seen()

@@ -319,6 +319,21 @@ def test_the_note_of_0_9_2_opens():
     assert (seen.revision, seen.index, seen.identity) == (14, 0, None)
 
 
+def test_the_note_of_0_9_9_opens():
+    folder = ROOT / "tests/data/agent-0.9.9"
+    identity = ("server", "0689f0c5-79a6-4b8d-8428-08427ba055c6")
+
+    seen = SeenRevision(folder, EtcdSettings("etcd://127.0.0.1:2379"), identity).at_start
+
+    assert seen == Seen(7, 4, "b765eadf5eb5aad8")
+
+
+async def test_the_note_keeps_the_order_of_the_writers(tmp_path):
+    writers = {"b": "x@4", "a": "y@5"}
+    await SeenRevision(tmp_path, SETTINGS, OWN).note(Seen(9, 5, "x", writers=writers))
+    assert [*SeenRevision(tmp_path, SETTINGS, OWN).at_start.writers.items()] == [*writers.items()]
+
+
 async def test_the_note_is_renewed_for_our_writes_and_not_for_those_of_other_programs(tmp_path):
     seen, found = SeenRevision(tmp_path, SETTINGS, OWN), []
     for one in (Seen(10, 5, "x"), Seen(19, 5, "x"), Seen(20, 6, "x"), Seen(3, 6, "y")):

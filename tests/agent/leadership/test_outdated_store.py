@@ -1,6 +1,7 @@
 """A server refuses a store that lacks writes which it has seen, and no other store."""
 
 import asyncio
+import json
 import shutil
 
 import pytest
@@ -14,14 +15,22 @@ from agent.store.catalog_file import INDEX_GAP
 from agent.store.etcd import follower
 from agent.store.etcd.client import span
 from agent.store.etcd.continuity import Found, compare, is_forked
-from agent.store.etcd.records import IDENTITY, Head, name_of
+from agent.store.etcd.records import IDENTITY, MAX_WRITERS, Head, name_of
 from agent.store.etcd.seen import Seen
 from agent.store.etcd.snapshot import Item, Snapshot
 from agent.store.etcd.unused import BEGUN
 from agent.store.writes import KeyOperation
 from gossip.errors import ConfigError
 from tests.support.agents import eventually
-from tests.support.etcd import contents, etcd_cluster, follow_advice, opened, put, swap_disk
+from tests.support.etcd import (
+    begin_empty,
+    contents,
+    etcd_cluster,
+    follow_advice,
+    opened,
+    put,
+    swap_disk,
+)
 from tests.support.forwarding import join, server
 
 CLOCK = 1_798_833_752_929_400
@@ -53,6 +62,52 @@ def judged(seen, identity, head, *, known=None, revision=50, is_begun=False):
 @pytest.mark.parametrize("known", [Head(0), Head(20, "last")], ids=["starting", "running"])
 def test_the_history_of_the_docstring(identity, head, found, known):
     assert judged(Seen(40, 20, "X"), identity, head, known=known) is found
+
+
+def written(head, writers, *, by_0_9_9=False):
+    """Return the head after one transaction of each writer."""
+    for writer in writers:
+        head = head.successor(head.index + 1, 1, writer)
+        if by_0_9_9:
+            head.id = head.writers[writer] = head.id.partition("@")[0]
+    return head
+
+
+def seen_at(head):
+    return Seen(40, head.index, "X", writers=head.writers)
+
+
+RUNS = [f"run {number}" for number in range(MAX_WRITERS)]
+DISKS = {
+    "new": Head(10),
+    "W has written": written(Head(9), "W"),
+    "restored": written(Head(CLOCK, restored=CLOCK), "W"),
+    "many starts": written(Head(), RUNS),
+    "many starts of 0.9.9": written(Head(), RUNS, by_0_9_9=True),
+}
+
+
+@pytest.mark.parametrize("disk", DISKS.values(), ids=DISKS)
+@pytest.mark.parametrize("by_0_9_9", [False, True])
+def test_the_last_writer_shows_an_outdated_disk(disk, by_0_9_9):
+    seen = seen_at(written(disk, "WW"))
+    assert judged(seen, "X", written(disk, "NNNNN", by_0_9_9=by_0_9_9)) is Found.LOSS
+
+
+@pytest.mark.parametrize("disk", DISKS.values(), ids=DISKS)
+@pytest.mark.parametrize("old", ["", "W", "the others", "W and the others"])
+def test_no_later_writer_of_any_release_makes_a_store_outdated(disk, old):
+    noted = written(disk, "W", by_0_9_9="W" in old)
+    for later in ("", "W", "N", "WN", "NW", RUNS[1:], RUNS, ["W", *RUNS, *RUNS]):
+        head = noted
+        for writer in later:
+            head = written(head, [writer], by_0_9_9=("W" if writer == "W" else "others") in old)
+        assert judged(seen_at(noted), "X", head) is not Found.LOSS
+
+
+def test_a_restore_just_above_the_seen_index_voids_the_writers():
+    seen = seen_at(written(Head(CLOCK, restored=CLOCK), "W"))
+    assert judged(seen, "X", Head(CLOCK + 9, restored=CLOCK + 9)) is Found.SUCCESSOR
 
 
 def test_another_write_at_the_same_index_is_a_loss():
@@ -260,3 +315,79 @@ async def test_a_server_that_was_off_during_writes_a_compaction_and_a_restore_re
             await etcd.members[0].call("kv/compaction", {"revision": revision})
             if value == 2:
                 await transfer.mark_restored(EtcdSettings(etcd.url()))
+
+
+def start_on(etcd, tmp_path, name):
+    return server(name, "dc1", store=etcd.url(), data_dir=str(tmp_path / name))
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("writer", "remedy"), [("a", "disk"), ("other", "restored"), ("a", "copy"), ("a", "empty")]
+)
+async def test_a_starting_server_refuses_an_outdated_disk_that_a_new_server_has_written_to(
+    etcd, tmp_path, writer, remedy
+):
+    settings, backup = EtcdSettings(etcd.url()), tmp_path / "backup.db"
+    async with start_on(etcd, tmp_path, "a") as a, opened(etcd.url()) as other:
+        store = a.store if writer == "a" else other
+        await store.write(put("k", b"1"))
+        await transfer.mark_restored(settings)  # an earlier restore excuses no later loss
+        await store.write(put("before"))
+        save_disk(etcd)
+        await store.write(put("k", b"2"))
+        await a.store.confirm()
+    await swap_disk(etcd, keep_as="disk", use="outdated")
+    async with opened(etcd.url()) as new:
+        while new.index <= a.store.index:
+            await new.write(put("busy", b"%d" % new.index))
+
+    with pytest.raises(ConfigError, match="lacks writes") as caught:
+        async with start_on(etcd, tmp_path, "a"):
+            pass
+
+    if remedy == "disk":
+        await swap_disk(etcd, keep_as="outdated", use="disk")
+    elif remedy == "restored":
+        assert await follow_advice(str(caught.value), "restored") == 0
+    else:
+        await transfer.copy(settings, backup, print)
+        await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+        await (
+            transfer.copy(backup, settings, print) if remedy == "copy" else begin_empty(etcd.url())
+        )
+    async with start_on(etcd, tmp_path, "a") as a:
+        found = a.store.keys.get("k")
+        assert (found and found.value) == {"disk": b"2", "empty": None}.get(remedy, b"1")
+
+
+@pytest.mark.system
+async def test_a_running_server_refuses_a_fork_that_no_record_shows(etcd, monkeypatch):
+    async with opened(etcd.url()) as a:
+        await a.write(put("k", b"1"))
+        save_disk(etcd)
+        await a.write(put("only-here"))
+        may_read = hold_back(a, monkeypatch)
+        await swap_disk(etcd, keep_as="disk", use="outdated")
+        async with opened(etcd.url()) as new:
+            for value in (b"2", b"3"):
+                await new.write(put("k", value))
+        may_read.set()
+
+        await eventually(lambda: a.engine.follower.is_lost, within=30)
+
+        assert a.keys.get("only-here")
+
+
+@pytest.mark.system
+async def test_a_note_that_lags_as_after_a_kill_refuses_nothing(etcd, tmp_path):
+    note = tmp_path / "a" / FILE
+    async with start_on(etcd, tmp_path, "a") as a:
+        await a.put("/v1/kv/k", b"1")
+        await eventually(lambda: json.loads(note.read_text())["index"] == a.store.index)
+        lagging = note.read_bytes()
+        await a.put("/v1/kv/k", b"2")
+    for _ in range(2):  # the second time, another run has written since
+        note.write_bytes(lagging)
+        async with start_on(etcd, tmp_path, "a") as a:
+            assert (await a.put("/v1/kv/k", b"3")).json is True

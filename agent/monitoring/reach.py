@@ -45,8 +45,9 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
     is_retired = internals.directory.is_configured_key_retired  # its holders must stay out
     if internals.ignores_configured_key and not is_retired and finding.state != "differ":
         step = (
-            "If it has missed a rotation, stop it, put that key first in serf/*.keyring, and start"
-            " it (see docs/reference/security.md). To move it to another pool, delete those files instead."
+            "If it has missed a rotation, set encrypt to the current key, and restart this agent"
+            " (see docs/reference/security.md). To move it to another pool, stop it and delete"
+            " serf/*.keyring instead."
         )
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)

@@ -19,6 +19,7 @@ _CLOSED = "check that a member has this gossip port, with the same label and key
 _STEPS = {
     "is an HTTP port": "use the gossip port, by default 8301, or 8302 for the WAN",
     "conflicting node ID": "give each agent its own node ID",
+    "runs with this node's ID": "give the copy its own name (-node) and node ID",
     "part of wrong datacenter": "give both agents the same -datacenter, or join servers with -wan",
     " WAN pool": "join the LAN port (8301) without -wan, and the WAN port (8302) with it",
     "is not a server": "with -wan, give the WAN port (8302) of a server",

@@ -80,7 +80,8 @@ class Entry:
         side: our side of a partition, if it is the smaller one.
         gone: the members that did not return, with the reason.
         left_behind: those that were still down at the end. They have moved to other entries.
-        lockout: the reason and the next step while `is_lockout`. They are not stored.
+        lockout: the reason and the next step while `is_lockout`, or while the join of any other lone
+            start is refused. They are not stored.
         is_start_unseen: members were unhealthy before this agent learned of it.
         checks: the names of the checks of some unhealthy members. They are for receivers, and are not
             stored, because the history filters only by the names of members.

@@ -2,6 +2,7 @@
 
 All that it knows of the others is from its disk. They may run well behind a firewall, or with another
 key. So instead of calling them failed or missing, it opens a partition whose smaller side is itself.
+If a member refuses its join, as that of a clone, the entry gives that reason instead of a guess.
 
 A new machine knows no names, but only seeds. If those do not admit it, that is a *lockout*: the same
 entry without members.
@@ -12,6 +13,7 @@ still down. Several agents that restart behind one firewall cannot tell it from 
 booted. So they report the others, and add that they may be cut off themselves.
 """
 
+from agent.monitoring.conclusions import refused_join
 from agent.monitoring.incidents.entry import LONE_START, MAX_MEMBERS
 from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.events import MemberStatus
@@ -54,7 +56,7 @@ class LoneStart:
                 self._entries.add_member(entry, name, self._started_at)
 
     def follow_seeds(self, schedule: Schedule) -> None:
-        """Open, explain or close a lockout. Call it while the agent has met nobody."""
+        """Open or close a lockout, and explain the entry. Call it while the agent has met nobody."""
         entry = self.entry
         self._had_entry |= entry is not None
         if entry is None:
@@ -65,8 +67,8 @@ class LoneStart:
             entry = self._begin()
             self._entries.changed(entry)
         if not entry.is_lockout:
-            return
-        if self._pool.seeds.is_joining:
+            entry.lockout = self._refusal()
+        elif self._pool.seeds.is_joining:
             entry.lockout = self._explanation()
         elif not schedule.waits_until(self._started_at + GIVE_UP_AFTER):  # its seeds were removed
             self._entries.end(entry, schedule.now)
@@ -89,6 +91,14 @@ class LoneStart:
             return None
         finding = reach.with_callers(reach.with_cause(finding, pool, may_name=True), pool)
         return finding.reason, finding.next
+
+    def _refusal(self) -> tuple[str, str] | None:
+        """Return why a join was refused, and the next step. A refusal shows that the network works."""
+        refusal = self._pool.seeds.recent_refusal
+        if refusal is None or refusal.dialed is None:
+            return None
+        story = refused_join("this agent", refusal.dialed, refusal.reason, may_name=True)
+        return story.text, story.next
 
     def _begin(self) -> Entry:
         own = self._pool.cluster.config.name

@@ -92,6 +92,8 @@ def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> 
         copy.gone = {name: entry.gone[name] for name in filter(shows, entry.gone)}
         copy.left_behind = list(filter(shows, entry.left_behind))
         copy.servers = redacted(entry.servers, shows)
+        # The reason of a refusal names members, but its step does not.
+        copy.lockout = ("Its join was refused.", entry.lockout[1]) if entry.lockout else None
         if entry.side:
             copy.side = list(filter(shows, entry.side)) or [HIDDEN]
         if entry.kind is Kind.FAILED and entry.subject and not shows(entry.subject):

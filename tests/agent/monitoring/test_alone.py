@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 
 import pytest
 
@@ -132,3 +133,48 @@ async def test_an_agent_whose_only_seed_is_itself_reports_nothing():
         await seek(one, one.gossip)
         await asyncio.sleep(400)
         assert not receiver.bodies
+
+
+@virtual_time
+@pytest.mark.parametrize(
+    ("name", "reason", "step"),
+    [
+        ("clone", "conflicting node ID", "Give each agent its own node ID."),
+        ("original", "so one is a copy", "Give the copy its own name (-node) and node ID."),
+    ],
+)
+async def test_the_clone_of_a_whole_directory_reports_its_refusal(tmp_path, name, reason, step):
+    same = {"pool": CALM, "node_id": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+    async with (
+        hook() as receiver,
+        running("seed", pool=CALM) as seed,
+        running("original", data_dir=str(tmp_path / "a"), **same) as original,
+    ):
+        await original.agent.join(seed.gossip)
+        await asyncio.sleep(10)
+        shutil.copytree(tmp_path / "a", tmp_path / "b")
+        notify = (Receiver(receiver.url, Format.JSON),)
+        async with running(name, data_dir=str(tmp_path / "b"), notify=notify, **same) as clone:
+            await seek(clone, seed.gossip)
+            await asyncio.sleep(200)
+            (message,) = receiver.bodies
+            assert reason in message["text"]
+            assert step in message["text"]
+            assert "network" not in message["text"]
+            assert "key" not in message["text"]
+            narrowed = str(await listed(clone.monitor.incidents, 0, "seed".__eq__))
+            assert step in narrowed
+            assert reason not in narrowed
+            assert "original" not in narrowed
+
+
+@virtual_time
+async def test_a_lone_start_that_nobody_refuses_still_suspects_the_network(tmp_path):
+    async with running("seed", pool=CALM) as seed, running(data_dir=str(tmp_path / "a")) as one:
+        await one.agent.join(seed.gossip)
+        await asyncio.sleep(10)
+        shutil.copytree(tmp_path / "a", tmp_path / "b")  # as after a power cut
+    async with hook() as receiver, notifying(receiver, data_dir=str(tmp_path / "b")) as one:
+        await seek(one, seed.gossip)
+        await asyncio.sleep(200)
+        assert "Either its network or its gossip key is wrong" in receiver.bodies[0]["text"]

@@ -10,7 +10,17 @@ from typing import Any, NamedTuple
 lazy from collections.abc import Iterator
 lazy from ipaddress import IPv4Address, IPv6Address
 
-__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to", "unpack"]
+__all__ = [
+    "DUMP",
+    "ROUTING",
+    "Route",
+    "ask",
+    "ask_one",
+    "attributes",
+    "neighbor_state",
+    "route_to",
+    "unpack",
+]
 
 ROUTING = 0
 """The socket's protocol, NETLINK_ROUTE."""
@@ -64,7 +74,7 @@ def route_to(
     if zone:
         details += _attribute(_INTERFACE, _INDEX.pack(zone))
     request = _ROUTE.pack(_family(ip.packed), ip.max_prefixlen, source_length, 0, 0, 0, 0, 0, 0)
-    answer = _ask_one(_GET_ROUTE, _NEW_ROUTE, request + details)
+    answer = ask_one(_GET_ROUTE, _NEW_ROUTE, request + details)
     found = attributes(answer[_ROUTE.size :])
     via = found.get(_VIA, b"")[2:]  # a gateway of the other family, after that family's number
     return Route(
@@ -82,16 +92,18 @@ def neighbor_state(route: Route) -> int:
     request = _NEIGHBOR.pack(_family(route.next_hop), route.interface, 0, 0, 0)
     request += _attribute(_TARGET, route.next_hop)
     try:
-        answer = _ask_one(_GET_NEIGHBOR, _NEW_NEIGHBOR, request)
+        answer = ask_one(_GET_NEIGHBOR, _NEW_NEIGHBOR, request)
     except FileNotFoundError:
         return 0
     state: int = unpack(_NEIGHBOR, answer)[2]
     return state
 
 
-def ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
+def ask(
+    request: int, wanted: int, flags: int, body: bytes, protocol: int = ROUTING
+) -> Iterator[bytes]:
     """Send a request and yield the replies of type `wanted`."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, ROUTING) as sock:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as sock:
         sock.settimeout(_TIMEOUT)
         sock.sendto(_HEADER.pack(_HEADER.size + len(body), request, flags, 1, 0) + body, (0, 0))
         while True:
@@ -133,8 +145,9 @@ def attributes(data: bytes) -> dict[int, bytes]:
     return found
 
 
-def _ask_one(request: int, wanted: int, body: bytes) -> bytes:
-    for answer in ask(request, wanted, _ONE, body):
+def ask_one(request: int, wanted: int, body: bytes, protocol: int = ROUTING) -> bytes:
+    """Request one entry, and return the reply of type `wanted`."""
+    for answer in ask(request, wanted, _ONE, body, protocol):
         return answer
     raise OSError("netlink gave no answer")
 

@@ -94,6 +94,10 @@ class Rights:
         """Whether the token may read something."""
         return self.management or self._policy(resource, name) >= Policy.READ
 
+    def has_rule_for(self, resource: str) -> bool:
+        """Whether the token's own rules name a resource, so that no default policy decides."""
+        return bool(self._policies.get(resource))
+
     def _policy(self, resource: str, name: str) -> Policy:
         name = comparable(resource, name)
         for length in self._lengths.get(resource, ()):

@@ -2,8 +2,8 @@
 
 Redirects are followed as in Go's client. To keep secrets from leaking, the configured headers, body
 and password go only to the original host, and never from https to http. Connections are not reused,
-so each run tests that the server accepts new ones. Every request of a run, on whatever host, names
-the check's registrant: any address or redirect may lead back to this agent.
+so each run tests that the server accepts new ones. Every request of a run, on whatever host, is marked
+as a check's and names its registrant: any address or redirect may lead back to this agent.
 """
 
 import asyncio
@@ -13,13 +13,12 @@ from urllib.parse import urljoin, urlsplit
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
-from agent.model.registrant import HEADER
+from agent.model.registrant import HEADER, Registrant
 from agent.net.dial import ClientTls, DialError, lookup_remark
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.secrets.in_urls import hide, shown_url, url_secrets
 lazy from agent.model.definitions import CheckDefinition
-lazy from agent.model.registrant import Registrant
 lazy from agent.net.dial import Dialer
 lazy from agent.net.http_client import Response
 
@@ -41,7 +40,9 @@ async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
     try:
         async with asyncio.timeout(within):
             for _ in range(MAX_REDIRECTS + 1):
-                async with send(dialer, _marked(request, check.registrant)) as response:
+                async with send(
+                    dialer, _marked(request, check.registrant or Registrant())
+                ) as response:
                     target = _redirect(request, response) if check.follow_redirects else None
                     if target is None:
                         await found.read(response)
@@ -96,9 +97,7 @@ def _request(check: CheckDefinition) -> Request:
     )
 
 
-def _marked(request: Request, registrant: Registrant | None) -> Request:
-    if registrant is None:
-        return request
+def _marked(request: Request, registrant: Registrant) -> Request:
     kept = [pair for pair in request.headers if not _may_evade_mark(*pair, request)]
     return replace(request, headers=[(HEADER, registrant.text), *kept])
 

@@ -1,4 +1,4 @@
-"""Which clients an agent with ``http_tokens`` admits, and to which routes.
+"""Which clients an agent admits: with ``http_tokens`` to each route, and always to the gossip keys.
 
 The rules of an admitted token are then checked by `agent.http.access`, like those of any other.
 
@@ -12,7 +12,8 @@ import logging
 from functools import partial
 lazy from collections.abc import Awaitable, Callable
 
-from agent.acl.rights import AclError
+from agent.acl.key_access import check_key_access
+from agent.acl.rights import ANONYMOUS, AclError
 from agent.http.access import OPEN
 from agent.http.endpoint import Forwards
 from agent.http.query import token_of
@@ -22,11 +23,12 @@ from agent.model.registrant import Registrant
 from agent.secrets.credentials import digest
 lazy from agent.acl.own_tokens import Lease
 lazy from agent.http.endpoint import Call, Route
-lazy from agent.http.guard import Caller
+lazy from agent.http.guard import Caller, Guard
 
 __all__ = [
     "NOT_FORWARDED",
     "admit",
+    "admit_to_keys",
     "is_public",
     "lease_of",
     "read_body_under",
@@ -61,6 +63,11 @@ _CLOSED = (
 NOT_FORWARDED = _CLOSED.format("what needs a server or another datacenter")
 NO_KEYRING = _CLOSED.format("the keyring, because a gossip key allows more than any token")
 NO_RULE = _CLOSED.format("this route, because no rule can name it")
+USE_SUDO = (
+    "Run the command with sudo or as the agent's user, on its machine and without a proxy."
+    " sudo drops CONSUL_HTTP_ADDR and similar variables, so use flags such as -http-addr instead"
+)
+USE_ACL = "Send a management token, or a token that has a rule for keyring"
 
 
 def is_public(route: Route) -> bool:
@@ -87,6 +94,29 @@ def admit(route: Route, call: Call, caller: Caller) -> None:
         read_body_under(call.own_token.lease, call)
     if closed:
         raise AclError(closed)
+
+
+async def admit_to_keys(call: Call, caller: Caller, guard: Guard) -> None:
+    """Raise `AclError` unless a client that may write may also use the gossip keys."""
+    is_listed = caller.remote is not None and guard.lists_address(caller.remote)
+    check_key_access(
+        caller.transport,
+        is_check=caller.is_check,
+        is_authorized=is_listed or await _has_keyring_token(call),
+        advice=USE_ACL if call.agent.config.acl_datacenter else USE_SUDO,
+    )
+
+
+async def _has_keyring_token(call: Call) -> bool:
+    """Whether the client has sent an ACL token that was made for the keys.
+
+    Any local user gets the rights of ``acl_token``, of the anonymous token and of a policy
+    ``allow``, so those prove nothing. `agent.http.access` later checks what the token's rule allows.
+    """
+    if not call.agent.config.acl_datacenter or call.given_token in {"", ANONYMOUS}:
+        return False
+    rights = await call.agent.acl.rights(call.given_token)
+    return rights.management or rights.has_rule_for("keyring")
 
 
 def _inherited_token(caller: Caller) -> str:

@@ -1,7 +1,7 @@
 """Who registered a check, so that its requests get no more rights than that client had.
 
 A check that calls its own agent connects from this machine, where no token is needed. The requests
-of a client's check therefore carry `HEADER`. It needs no signature, because it can only take rights
+of every check therefore carry `HEADER`. It needs no signature, because it can only take rights
 away: `agent.http.admission` accepts its token only where a request without it may do everything.
 ``Via`` would do the same, but applications and proxies act on that header too.
 
@@ -9,6 +9,9 @@ The header has the client's address and the token's name. A check that a token r
 token's current rules, and only the open paths once the token is removed or gets another secret. A
 check from another machine counts as that machine. One from a file or a trusted local client is a
 local client, even after a redirect. No check inherits an ACL token: it gets ``acl_token``.
+
+For such a local check, and for the HTTP handler of a watch, both fields are empty. The header then
+only closes the gossip keys; see `agent.acl.key_access`.
 
 A trusted local client can use the header to act under a token's name. Other agents on the machine
 apply it too, but ignore the name unless they have ``http_tokens``. Port 8300 refuses it. A check

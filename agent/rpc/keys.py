@@ -4,6 +4,7 @@ import logging
 from typing import Any
 lazy from collections.abc import Awaitable, Callable, Mapping
 
+from agent.acl.rights import AclError
 from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError
 from gossip.wire.codec import text
@@ -59,9 +60,23 @@ def _body(result: KeyResult | None) -> dict[str, Any]:
     }
 
 
+def _guarded(command: _Command) -> _Command:
+    """Refuse the command to clients that may not use the keys."""
+
+    async def run(session: Session, request: Request) -> Mapping[str, Any]:
+        try:
+            session.check_key_access()
+        except AclError as error:
+            log.warning("a client may not use the gossip keys from=%s", session.peer)
+            raise RpcError(str(error), _body(None)) from None
+        return await command(session, request)
+
+    return run
+
+
 COMMANDS: Mapping[str, _Command] = {
-    "install-key": _change("install"),
-    "list-keys": list_keys,
-    "remove-key": _change("remove"),
-    "use-key": _change("use"),
+    "install-key": _guarded(_change("install")),
+    "list-keys": _guarded(list_keys),
+    "remove-key": _guarded(_change("remove")),
+    "use-key": _guarded(_change("use")),
 }

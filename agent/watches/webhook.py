@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from agent.durations import format_duration
 from agent.logs.lines import Value
+from agent.model.registrant import HEADER, Registrant
 from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
@@ -68,6 +69,7 @@ async def call_handler(dialer: Dialer, handler: HttpHandler, news: News, begin: 
 
 async def _send(dialer: Dialer, handler: HttpHandler, news: News, before: Begin) -> tuple[int, str]:
     headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(news.index))]
+    headers.append((HEADER, Registrant().text))  # the URL may lead to an agent's gossip keys
     if news.missed is not None:
         headers.append((MISSED_HEADER, str(news.missed)))
     own = {name.lower() for name, _ in handler.headers}

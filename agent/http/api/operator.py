@@ -93,9 +93,7 @@ def _log_listing(call: Call) -> None:
         log.info("gossip keys listed interface=server-port from=another-server")
         return
     client = "with a token" if call.given_token else "without a token"
-    if caller.registered_from:
-        client = f"a check registered from {caller.registered_from}"
-    elif header := proxy_header(caller.headers):
+    if header := proxy_header(caller.headers):
         client += f", through a proxy ({header})"
     sender = caller.remote or "unix"
     log.info("gossip keys listed interface=http from=%s client=%s", sender, Value(client))

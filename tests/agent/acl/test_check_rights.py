@@ -202,10 +202,10 @@ async def test_a_check_without_a_body_keeps_its_connection_header():
         assert "Connection: Upgrade" in seen[0]
 
 
-async def test_a_check_of_a_trusted_local_client_keeps_all_rights():
+async def test_a_check_of_a_trusted_local_client_needs_no_token():
     async with running(**WITH_TOKENS) as one:
-        found = await result(one, {"HTTP": url(one, KEYRING)}, secret="", source="127.0.0.1")
-        assert KEY in found
+        check = {"HTTP": url(one, "/v1/agent/self")}
+        assert "200 OK" in await result(one, check, secret="", source="127.0.0.1")
 
 
 @pytest.mark.parametrize("left", [READER, HttpToken("web", "another-secret-of-web", WEB.rules)])
@@ -218,7 +218,8 @@ async def test_a_check_loses_its_rights_with_its_token(left):
 
 async def test_a_check_loses_its_rights_with_its_network():
     async with running(**LISTED) as one:
-        assert "200 OK" in await result(one, {"HTTP": url(one, KEYRING)}, secret="")
+        check = {"HTTP": url(one, "/v1/agent/maintenance?enable=false"), "Method": "PUT"}
+        assert "200 OK" in await result(one, check, secret="")
         rules = replace(one.agent.config.http_config, allow_write_http_from=("127.0.0.0/8",))
         await take_over(one.agent, one.agent.config.replace(http_config=rules))
         one.http.follow_config()
@@ -230,12 +231,14 @@ async def test_a_check_loses_its_rights_with_its_network():
     [
         (False, KEYRING, "403 Forbidden"),
         (False, "/v1/agent/services", "200 OK"),
-        (True, KEYRING, "200 OK"),
+        (False, "/v1/agent/self", "403 Forbidden"),
+        (True, "/v1/agent/self", "200 OK"),
+        (True, KEYRING, "403 Forbidden"),
     ],
 )
 async def test_a_restart_keeps_the_rights_that_the_file_names(tmp_path, is_old, path, status):
     async with application(lambda: f"302 Found\r\nLocation: {target}") as (address, _):
-        async with running(data_dir=tmp_path, **WITH_TOKENS) as one:
+        async with running(data_dir=str(tmp_path), **WITH_TOKENS) as one:
             target = url(one, path)
             await result(one, {"HTTP": address})
         if is_old:
@@ -243,7 +246,7 @@ async def test_a_restart_keeps_the_rights_that_the_file_names(tmp_path, is_old, 
             data = json.loads(file.read_text())
             data = {key: value for key, value in data.items() if not key.startswith("Registrant")}
             file.write_text(json.dumps(data))
-        async with running(data_dir=tmp_path, **WITH_TOKENS) as one:
+        async with running(data_dir=str(tmp_path), **WITH_TOKENS) as one:
             target = url(one, path)
             await eventually(lambda: status in one.agent.local.checks.get("probe").entry.output)
 
@@ -273,9 +276,12 @@ async def test_a_listing_is_logged_with_its_client(caplog):
     async with running(**LISTED) as one:
         await one.get(KEYRING)
         assert (await one.get(KEYRING, Via="1.1 proxy")).status == 403
-        await result(one, {"HTTP": url(one, KEYRING)}, secret="")
+        assert "403 Forbidden" in await result(one, {"HTTP": url(one, KEYRING)}, secret="")
+        headers = {"Via": "1.1 proxy"}
+        call = Call(one.agent, "GET", KEYRING, headers, None)
+        await one.http.dispatcher.dispatch(call, Caller("192.0.2.9", "127.0.0.1", headers))
     lines = [line for line in caplog.messages if line.startswith("gossip keys listed")]
-    assert lines[:2] == [
+    assert lines == [
         'gossip keys listed interface=http from=127.0.0.1 client="without a token"',
-        'gossip keys listed interface=http from=127.0.0.1 client="a check registered from 192.0.2.9"',
+        'gossip keys listed interface=http from=192.0.2.9 client="without a token, through a proxy (Via)"',
     ]

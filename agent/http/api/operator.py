@@ -37,7 +37,7 @@ def routes() -> tuple[Route, ...]:
             KEYRING_PATH,
             Methods.KEYRING,
             keyring,
-            Access(_to_operate, text="keyring:read for GET, else keyring:write"),
+            Access(_to_operate, text="keyring:read for GET without `?probe`, else keyring:write"),
             forwards=Forwards.HANDLER,
             secret=True,
         ),
@@ -45,7 +45,8 @@ def routes() -> tuple[Route, ...]:
 
 
 async def _to_operate(call: Call, _rights: Rights) -> list[Need]:
-    return [Need("keyring", Policy.READ if call.method == "GET" else Policy.WRITE)]
+    is_read = call.method == "GET" and not call.has("probe")  # Serf takes a probe for an install
+    return [Need("keyring", Policy.READ if is_read else Policy.WRITE)]
 
 
 async def keyring(call: Call) -> Reply:

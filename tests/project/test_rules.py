@@ -6,8 +6,8 @@ import pytest
 
 from tests import ROOT
 
-IN_TEXT = re.compile(r"(?<![\w%])([RG](?=-)|[SHLEFDW])-?(\d{1,2})\b")
-IN_NAME = re.compile(r"_([RGSHLEFDW])(\d{1,2})(?=_|$)")
+IN_TEXT = re.compile(r"(?<![\w%])([RG](?=-)|[SHLEFDWK])-?(\d{1,2})\b")
+IN_NAME = re.compile(r"_([RGSHLEFDWK])(\d{1,2})(?=_|$)")
 
 
 def rules_in(source):

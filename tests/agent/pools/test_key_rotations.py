@@ -49,6 +49,7 @@ def send(machines, name, method, key, query=""):
     return machines.request(name, method, f"{PATH}?{query}", json.dumps({"Key": key}).encode())
 
 
+@pytest.mark.promise("Set `encrypt` to the current key, and restart the agent.")
 def test_an_agent_that_missed_a_rotation_returns_with_encrypt_and_runs_what_it_missed(machines):
     machines.start("a", encrypt=OLD)
     machines.start("b", join="a", encrypt=OLD, **HANDLER)

@@ -40,13 +40,12 @@ download() {
 }
 download --python-version=3.15 -c constraints.txt . setuptools
 
-# The previous release is installed on Debian's Python, where pipx also keeps its own pip.
 release=$("$python" -c 'from simulations.peers.release import LAST_RELEASE; print(LAST_RELEASE)')
 rm -rf "$cache/previous"
 git archive --prefix=previous/ "$release" | tar -x -C "$cache"
-# pip evaluates markers for its own Python, so it would leave out typing_extensions.
-download --python-version=3.11 -c "$cache/previous/constraints.txt" "$cache/previous" \
-    typing_extensions pip setuptools wheel
+download --python-version=3.15 -c "$cache/previous/constraints.txt" "$cache/previous"
+# pipx keeps its own pip on Debian's Python.
+download --python-version=3.11 pip setuptools wheel
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \

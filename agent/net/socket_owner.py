@@ -10,6 +10,7 @@ import os
 import socket
 import struct
 import sys
+from contextlib import suppress
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
@@ -87,9 +88,7 @@ def client_user(transport: asyncio.BaseTransport) -> int | None:
     if transport.is_closing():
         return None
     try:
-        client = _look_up(
-            transport.get_extra_info("peername"), transport.get_extra_info("sockname")
-        )
+        client = _find(transport.get_extra_info("peername"), transport.get_extra_info("sockname"))
         # Our end comes second: if it is still open now, it was open during the lookup.
         own = transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)
         is_open = client.state == own[0] == _ESTABLISHED and client.inode != 0
@@ -98,14 +97,28 @@ def client_user(transport: asyncio.BaseTransport) -> int | None:
         return None
 
 
-def _look_up(own: _Address, peer: _Address) -> _Entry:
+def _find(own: _Address, peer: _Address) -> _Entry:
+    """Like `_look_up`, but also find a socket that is bound to a device, as by ``curl --interface``."""
+    with suppress(FileNotFoundError):
+        return _look_up(own, peer)
+    for interface, _ in socket.if_nameindex():
+        with suppress(FileNotFoundError):
+            return _look_up(own, peer, interface)
+    raise FileNotFoundError
+
+
+def _look_up(own: _Address, peer: _Address, interface: int = 0) -> _Entry:
     """Return the socket with these ends, or else one that listens at `own`. Raise `OSError`.
 
     An IPv6 socket with mapped addresses is found by their IPv4 forms.
     """
     own_ip, peer_ip = (ip_address(plain_ip(address[0])) for address in (own, peer))
     family = socket.AF_INET if own_ip.version == 4 else socket.AF_INET6
-    zones = [*own[3:], *peer[3:], 0]  # a link-local address binds its socket to an interface
+    zones = [
+        *own[3:],
+        *peer[3:],
+        interface,
+    ]  # a link-local address binds its socket to an interface
     request = (
         _REQUEST.pack(family, socket.IPPROTO_TCP, _ALL_STATES)
         + _ENDS.pack(own[1], peer[1], own_ip.packed, peer_ip.packed)

@@ -311,7 +311,8 @@ class Directory:
         self.noted_removals = removals
         installed = set(self._keys).difference(before)
         counted = tuple(f"{ident:016x}" for ident in removals)
-        removed = tuple(key for key in counted if key not in self._keys)
+        # A peer's removal of a key that we never had says nothing about a server's other pool.
+        removed = tuple(key for key in counted if key in self._owner.keys and key not in self._keys)
         retired = tuple(key for key in self._owner.retired if key not in installed)
         self._update(
             self._owner._replace(
@@ -356,9 +357,9 @@ class Directory:
         previous, self._previous = self._previous, None
         given = _fingerprints(seeds)
         known = self._owner.seeds
-        returns = self._cluster.node.key_returns
-        if returns.has_candidate and has_new_seeds(self._owner, given):
-            returns.has_new_seeds = True
+        node = self._cluster.node
+        if node.key_returns.has_candidate and has_new_seeds(self._owner, given):
+            node.note_new_seeds(node.driver_time(node.local_time))
             return  # they may lead to another pool, so the next start must find them new too
         if previous is not None and not self._cluster.node.has_joined:
             host, port = self._cluster.local_address

@@ -73,8 +73,9 @@ class Owner(NamedTuple):
         has_changed_id: it has had another node ID under this name, and no pool has admitted it since.
         late_tags: the keys of the tags that clients of an agent's RPC have ever changed.
         homes: of an agent's name and its former names. A clone finds its original there.
-        retired: the keys that were removed from this member or its peers, and not installed again.
-        removals: each removed key, once for each removal. Releases before 0.10.0 drop this field.
+        retired: the keys that were removed from the running member, and not installed again.
+        removals: each key that this member or a peer has removed, once for each removal. Releases
+            before 0.10.0 drop this field.
     """
 
     name: str

@@ -204,15 +204,16 @@ class KeyManager:
         *,
         force: bool = False,
     ) -> KeyResult:
+        first = KeyResult()
         if operation == "use":
-            prepared = await self._install_again(key, claim, relay_factor)
-            if prepared.num_errors and not force:
-                return prepared
+            first = await self._install_again(key, claim, relay_factor)
+            if first.num_errors and not force:
+                return first
         elif claim:
-            claimed = await self._probe(KeyPurpose.PROBE, claim, relay_factor)
-            if claimed.is_contested:
-                return claimed
-        return await ask(self._cluster, operation, KeyRequest(key), relay_factor)
+            first = await self._probe(KeyPurpose.PROBE, claim, relay_factor)
+            if first.is_contested:
+                return first
+        return _after(first, await ask(self._cluster, operation, KeyRequest(key), relay_factor))
 
     async def _remove_old(self, key: bytes, claim: int, relay_factor: int) -> KeyResult:
         """Remove a key for a rotation, unless a member does not encrypt with the rotation's key.
@@ -229,15 +230,17 @@ class KeyManager:
             )
         if others or found.is_contested:
             return _without_keys(found)
-        return await ask(self._cluster, "remove", KeyRequest(key), relay_factor)
+        return _after(found, await ask(self._cluster, "remove", KeyRequest(key), relay_factor))
 
     async def _install_again(self, key: bytes, claim: int, relay_factor: int) -> KeyResult:
         """Install a key unless no member has it, as after a typo. This member may be the newcomer."""
+        found = KeyResult()
         if key not in self._cluster.gossip_keys():
             found = await self._probe(KeyPurpose.LIST, claim, relay_factor)
             if found.num_errors or encode_key(key) not in found.keys:
                 return _without_keys(found)
-        return await ask(self._cluster, "install", KeyRequest(key, claim), relay_factor)
+        installed = await ask(self._cluster, "install", KeyRequest(key, claim), relay_factor)
+        return _after(found, installed)
 
     async def _probe(self, purpose: KeyPurpose, claim: int, relay_factor: int) -> KeyResult:
         return await ask(self._cluster, "install", self._request(purpose, claim), relay_factor)
@@ -256,6 +259,13 @@ class KeyManager:
 
     def _request(self, purpose: KeyPurpose, claim: int) -> KeyRequest:
         return KeyRequest(self._cluster.gossip_keys()[0], claim, purpose)
+
+
+def _after(first: KeyResult, second: KeyResult) -> KeyResult:
+    """Return the second result, with the members that were declared failed during the first query."""
+    lost = set(first.missing).difference(second.answered, second.missing)
+    missing = sorted({*second.missing, *lost})
+    return replace(second, missing=missing, num_nodes=second.num_nodes + len(lost))
 
 
 def _without_keys(listing: KeyResult) -> KeyResult:

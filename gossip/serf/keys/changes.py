@@ -101,12 +101,14 @@ class KeyChanges:
         """Return by key how many more removals another member reports than this one knows."""
         return Counter(reported) - Counter(self.removals)
 
-    def note_removals(self, reported: Iterable[int]) -> None:
-        """Remember the removals that another member reports, except of keys that this one has.
+    def note_removals(self, reported: Iterable[int], *, kept: Iterable[int]) -> None:
+        """Remember the removals that another member reports.
 
-        They fill only the room that is left, so no other member can displace our own removals.
+        Those of a key that this member has count only if it is among the `kept` ones, which were
+        installed afterwards. They fill only the room that is left, so no other member can displace
+        our own removals.
         """
-        held = set(map(key_id, self.keys))
+        held = set(map(key_id, self.keys)).difference(kept)
         news = [one for one in self.unknown_removals(reported).elements() if one not in held]
         room = RETIRED_MAX - len(self.removals)
         if news and room > 0:

@@ -14,6 +14,7 @@ from gossip.serf.queries.incoming import deadline_of
 from gossip.swim.outbox import Routine
 from gossip.wire.keyring import encode_key, fingerprint
 from gossip.wire.serf import KeyPurpose, KeyRequest, KeyResponse, Query, decode_serf
+lazy from gossip.serf.keys.returns import KeyReturns
 lazy from gossip.serf.queries.incoming import Queries
 lazy from gossip.serf.state import SerfState
 
@@ -26,11 +27,14 @@ NOTHING_TO_LIST = "Keyring is empty (encryption not enabled)"
 class KeyQueries:
     """Answers the key queries for a node."""
 
-    def __init__(self, serf: SerfState, queries: Queries, changes: KeyChanges) -> None:
+    def __init__(
+        self, serf: SerfState, queries: Queries, changes: KeyChanges, returns: KeyReturns
+    ) -> None:
         self.repeats = InstallRepeats(serf, changes)
         self._serf = serf
         self._queries = queries
         self._changes = changes
+        self._returns = returns
         self._claims = Claims()
 
     def handlers(self) -> dict[str, Callable[[Query, float], None]]:
@@ -88,7 +92,8 @@ class KeyQueries:
         self, query: Query, step: KeyStep, deadline: float, error: str | None, now: float
     ) -> None:
         if step.operation == INSTALL and error is None:
-            self.repeats.begin(step.key, query, now)
+            self.repeats.begin(step, query, now)
+            self._returns.note_install(step.key)
         text = (
             f"keyring: {step.operation} {fingerprint(step.key)}, asked by "
             f"{query.source_node!r}: {error or 'done'}"

@@ -12,11 +12,10 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from gossip.swim.members import Status
-from gossip.wire.keyring import key_id
 from gossip.wire.messages import UserMessage
 from gossip.wire.packet import Secret
 from gossip.wire.serf import KeyRequest, Query, QueryFlag
-lazy from gossip.serf.keys.changes import KeyChanges
+lazy from gossip.serf.keys.changes import KeyChanges, KeyStep
 lazy from gossip.serf.state import SerfState
 
 __all__ = ["REPEAT_TIME", "InstallRepeats"]
@@ -26,27 +25,29 @@ REPEAT_TIME = 60.0
 
 
 class _Install(NamedTuple):
+    step: KeyStep
     query: Query
     until: float  # in the driver's time, which counts a pause
 
 
 class InstallRepeats:
-    """The installs that one member has applied recently, by the ID of their key."""
+    """The installs that one member has applied recently."""
 
     def __init__(self, serf: SerfState, changes: KeyChanges) -> None:
         self._serf = serf
         self._changes = changes
-        self._installs: dict[int, _Install] = {}
+        self._installs: list[_Install] = []
 
-    def begin(self, key: bytes, query: Query, now: float) -> None:
+    def begin(self, step: KeyStep, query: Query, now: float) -> None:
         """Remember the query that has installed a key."""
         seconds = REPEAT_TIME
         if query.flags & QueryFlag.NO_BROADCAST:
             seconds = min(seconds, query.timeout_ns / 1e9)
         self._prune(now)
         if not query.filters:  # an install for some members is not meant for the newcomer
-            bare = replace(query, payload=KeyRequest(key).encode(), relay_factor=0)
-            self._installs[key_id(key)] = _Install(bare, self._serf.driver_time(now) + seconds)
+            bare = replace(query, payload=KeyRequest(step.key).encode(), relay_factor=0)
+            self._installs = [one for one in self._installs if one.step != step]
+            self._installs.append(_Install(step, bare, self._serf.driver_time(now) + seconds))
 
     def forget(self) -> None:
         """Stop repeating any key, because this member may have missed its removal."""
@@ -62,7 +63,7 @@ class InstallRepeats:
         record = serf.membership.table.get(name)
         if record is None or record is serf.membership.own or record.status > Status.SUSPECT:
             return
-        for query, until in self._installs.values():
+        for _, query, until in self._installs:
             rest = int((until - at) * 1e9)
             copy = replace(query, flags=QueryFlag.NO_BROADCAST.value, timeout_ns=rest)
             packet = Secret(UserMessage(copy.encode()).encode())
@@ -71,9 +72,7 @@ class InstallRepeats:
     def _prune(self, now: float) -> None:
         """Keep only spare keys. A member that can join has our primary key already."""
         at = self._serf.driver_time(now)
-        spares = set(map(key_id, self._changes.keys[1:]))
-        self._installs = {
-            ident: one
-            for ident, one in self._installs.items()
-            if ident in spares and one.until > at
-        }
+        spares = self._changes.keys[1:]
+        self._installs = [
+            one for one in self._installs if one.step.key in spares and one.until > at
+        ]

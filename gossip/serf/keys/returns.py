@@ -1,13 +1,16 @@
 """Catches up with the key changes that this member has missed. No key travels for that.
 
 A *retired* key is one that was removed and not installed again. Each push/pull lists the IDs of the
-sender's retired keys, each as often as the key was removed. There are two rules.
+sender's retired keys, each as often as the key was removed. It also lists the earlier removals of the
+sender's installed keys, so that newcomers learn their counts. There are two rules.
 
 **A removed spare key is dropped.** A member drops a spare key if a push/pull lists more removals of it
 than the member knows. The count tells a missed removal from an outdated list. For example, K is removed
 and installed again while D is off. D then lists one removal of K, which the others know, so they keep
-K. The primary key is never dropped. Neither are the configured spare keys of a member without a keyring
-file, which each start would bring back.
+K. The others may have forgotten that removal, so a member also keeps a key that a command has installed
+since its start and since the last failure: it cannot have missed a removal. The primary key is never
+dropped. Neither are the configured spare keys of a member without a keyring file, which each start would
+bring back.
 
 **The configured key replaces an outdated one.** If the stored keyring has another primary key, the
 configured key may be a *candidate*; `gossip.datadir.owner.has_candidate` decides. The member accepts
@@ -41,6 +44,7 @@ lazy from gossip.serf.state import SerfState
 lazy from gossip.swim.exchange import Exchange
 lazy from gossip.swim.local import LocalState
 lazy from gossip.wire.address import Address
+lazy from gossip.wire.state import StateSync
 
 __all__ = ["KeyReturns"]
 
@@ -72,7 +76,7 @@ class KeyReturns:
 
     Attributes:
         has_candidate: set before the first input, if the first configured key is a candidate.
-        has_new_seeds: set before a join whose seeds this member has never had.
+        has_new_seeds: see `gossip.serf.node.Node.note_new_seeds`.
     """
 
     def __init__(self, serf: SerfState, changes: KeyChanges, *, join: _JoinPeers) -> None:
@@ -83,26 +87,41 @@ class KeyReturns:
         self._join = join
         self._asked: set[Address] = set()
         self._is_switching = False
+        self._witnessed: set[int] = set()  # the keys of which no removal can have been missed
 
-    def announced(self) -> tuple[int, ...]:
-        """Return the removals of the retired keys, which other members are told."""
+    def announced(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the removals of the retired keys, and of the keys that were installed again."""
         held = set(map(key_id, self._changes.keys))
-        return tuple(one for one in self._changes.removals if one not in held)
+        removals = self._changes.removals
+        retired = tuple(one for one in removals if one not in held)
+        return retired, tuple(one for one in removals if one in held)
 
     # Spare keys
 
-    def see_retired(self, sender: str, retired: Sequence[int], now: float) -> None:
-        """Take the list of a push/pull, unless an outsider could have sent it in plain text."""
+    def note_install(self, key: bytes) -> None:
+        """Note that a command has installed a key."""
+        self._witnessed.intersection_update(map(key_id, self._changes.keys))
+        self._witnessed.add(key_id(key))
+
+    def note_failure(self) -> None:
+        """Note that this member may have been cut off: it was accused or paused, or another has failed."""
+        self._witnessed.clear()
+
+    def see_removals(self, state: StateSync, now: float) -> None:
+        """Take the lists of a push/pull, unless an outsider could have sent them in plain text."""
         changes, config = self._changes, self._serf.config
         if not (changes.keys and config.verify_incoming):
             return
-        missed = changes.unknown_removals(retired)
+        missed = changes.unknown_removals(state.retired).keys() - self._witnessed
         configured = () if changes.is_saved else config.keys[1:]
         for key in changes.keys[1:]:
             if key_id(key) in missed and key not in configured:
-                text = f"keyring: {REMOVE} {fingerprint(key)}, which {sender!r} lists as removed"
+                text = (
+                    f"keyring: {REMOVE} {fingerprint(key)}, which {state.sender!r} lists as removed"
+                )
                 changes.request([KeyStep(REMOVE, key)], partial(self._log, text), now)
-        changes.note_removals(retired)
+        changes.note_removals(state.retired, kept=self._witnessed)
+        changes.note_removals(state.restored, kept=state.restored)
 
     def _log(self, text: str, error: str | None, _now: float) -> None:
         notice = f"{text}: {error}" if error else Routine(f"{text}: done")
@@ -139,7 +158,7 @@ class KeyReturns:
         member = self._serf.members.get(request.sender)
         return RetiredAnswer(
             self._serf.config.name,
-            self.announced(),
+            self.announced()[0],
             spares=tuple(map(key_id, self._changes.keys[1:])),
             lists_asker=member is not None and member.info.lives_at(request.addr, request.port),
         ).encode()

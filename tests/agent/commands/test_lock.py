@@ -7,10 +7,11 @@ import signal
 import subprocess
 import sys
 import uuid
+from dataclasses import replace
 
 import pytest
 
-from agent.commands.lock.recipes import Semaphore
+from agent.commands.lock.recipes import ConflictError, Semaphore
 from agent.commands.support.client import Client
 from agent.commands.support.kv_client import KvClient
 from agent.process.watchdog import now
@@ -225,3 +226,13 @@ def test_a_lost_slot_is_free_after_the_lock_delay_and_leaves_no_key(gossip, cont
         one.release()
         gossip("session", "destroy", one.session)
     assert gossip("kv", "get", "-recurse", prefix).out == ""
+
+
+def test_a_key_that_stayed_for_a_lost_holder_refuses_no_other_limit(gossip, contender):
+    lost = contender("0s")
+    assert lost.acquire(0)
+    gossip("session", "destroy", lost.session)
+
+    assert replace(contender(), limit=3).acquire(0)
+    with pytest.raises(ConflictError, match="limit conflict"):
+        contender().acquire(0)

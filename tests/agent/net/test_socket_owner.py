@@ -52,6 +52,12 @@ async def test_the_owner_is_found_in_each_address_family(bind, dial):
         assert client_user(transport) == os.geteuid()
 
 
+async def test_the_owner_of_a_socket_that_is_bound_to_a_device_is_found():
+    async with connection() as (client, transport):
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
+        assert client_user(transport) == os.geteuid()
+
+
 async def test_a_closed_socket_is_not_taken_for_roots():
     async with connection() as (client, transport):
         client.close()

@@ -135,3 +135,14 @@ def test_a_claim_must_be_a_fingerprint(machines):
 
     assert (status, NEW.encode() in body) == (400, False)
     assert keys(machines, "a") == [OLD]
+
+
+def test_a_promoted_client_takes_the_wan_key_that_its_lan_pool_gave_up_before_its_time(machines):
+    machines.start("a", encrypt=OLD)
+    rotate(machines, "a", NEW)
+    machines.start("b", join="a", encrypt=NEW)
+    machines.stop("b")
+
+    machines.start("b", join="a", encrypt=OLD, **SERVER)
+
+    assert (keys(machines, "b"), keys(machines, "b", "remote")) == ([NEW], [OLD])

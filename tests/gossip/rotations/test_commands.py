@@ -5,7 +5,7 @@ from contextlib import aclosing
 
 import pytest
 
-from gossip import RotationError
+from gossip import MemberSuspected, RotationError
 from gossip.wire.keyring import fingerprint
 from tests.gossip.rotations.pool import A, B, C, story
 
@@ -212,3 +212,19 @@ async def test_a_rotation_that_is_closed_stops_and_frees_the_pool(pool):
 
     assert pool.keys("b") == (A, B)
     assert (await pool.rotate("b", C)).ok
+
+
+@pytest.mark.parametrize(("operation", "key"), [("use", B), ("remove", B)], ids=["use", "remove"])
+@story
+async def test_a_member_that_is_declared_failed_during_a_change_counts_as_missing(
+    pool, operation, key
+):
+    await pool.form("abcde", (A, B), query_timeout_mult=200)
+    pool.cut_off("e")
+    await anext(pool.up["a"].subscribe(kinds=(MemberSuspected,)))
+    assert "e" in pool.alive("a")  # but only until the first query has timed out
+
+    result = await pool.change("a", operation, key)
+
+    assert "e" not in pool.alive("a")
+    assert (result.missing, result.num_nodes) == (["e"], 5)

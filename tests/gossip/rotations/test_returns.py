@@ -7,6 +7,7 @@ import pytest
 
 from gossip.driver import keyring_file
 from gossip.driver.keyring_file import read_keyring
+from simulations.replay.replay import Replay
 from tests.gossip.rotations.pool import A, B, C, D, story
 
 pytestmark = pytest.mark.slow
@@ -380,3 +381,48 @@ async def test_a_list_in_plain_text_drops_no_key(pool):
     await asyncio.sleep(5)
 
     assert pool.keys("a") == (A, B)
+
+
+@story
+async def test_an_old_disk_takes_no_new_install_from_a_pool_that_has_forgotten_the_removal(pool):
+    await pool.form("ad", (A, B))
+    await pool.change("a", "remove", B)
+    await pool.leave("a")
+    await pool.leave("d")
+    await pool.form("xy", (A,))
+    await pool.change("x", "install", B)
+    await asyncio.sleep(70)
+
+    assert await pool.start("d", (A,), "x")
+    await asyncio.sleep(70)
+
+    assert pool.keys("x") == pool.keys("y") == (A, B)
+
+
+@story
+async def test_a_record_replays_a_repair_and_a_repeated_install(pool):
+    await miss_a_rotation(pool)
+    assert await pool.start("c", (B,), "a", record_size=1 << 20)
+    await pool.change("a", "install", C)
+    assert await pool.start("n", (B,), "c")
+    await asyncio.sleep(5)
+
+    replay = Replay(await pool.on("c", pool.up["c"].record()), {})
+    replay.run()
+
+    assert replay.difference is None
+
+
+@story
+async def test_a_newcomer_learns_that_its_spare_key_was_installed_again(pool):
+    await pool.form("ad", (A, B))
+    await pool.change("a", "remove", B)
+    await pool.leave("d")
+    await pool.change("a", "install", B)
+    await asyncio.sleep(70)
+    assert await pool.start("n", (A, B), "a")
+
+    assert await pool.start("d", (A,), "n")
+    await asyncio.sleep(70)
+
+    assert pool.keys("n") == (A, B)

@@ -29,7 +29,7 @@ async def install_nothing(*_):
 
 PLANTED = {
     "use installs nothing": (KeyManager, "_install_again", install_nothing),
-    "spare keys stay": (KeyReturns, "see_retired", lambda *_: None),
+    "spare keys stay": (KeyReturns, "see_removals", lambda *_: None),
     "the configured key is ignored": (KeyReturns, "note_failed_join", lambda *_: None),
 }
 

@@ -45,9 +45,10 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
     is_retired = internals.directory.is_configured_key_retired  # its holders must stay out
     if internals.ignores_configured_key and not is_retired and finding.state != "differ":
         step = (
-            "If it has missed a rotation, set encrypt to the current key, and restart this agent"
-            " (see docs/reference/security.md). To move it to another pool, stop it and delete"
-            " serf/*.keyring instead."
+            "It switches to that key only if a seed proves a rotation, and logs why one does not."
+            " If the key is surely the current one, stop it, put that key first in serf/*.keyring, and"
+            " start it (see docs/reference/security.md). To move it to another pool, delete those"
+            " files instead."
         )
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)

@@ -62,11 +62,14 @@ class LoneStart:
         if entry is None:
             if self._had_entry or schedule.waits_until(self._started_at + LOCKOUT_AFTER):
                 return
-            if not self._pool.cluster.joiner.misses_seeds or self._awaits_members():
+            cluster = self._pool.cluster
+            # The seed of a clone with its original's name has answered, and so is not missed.
+            is_left_out = cluster.joiner.misses_seeds or cluster.internals.is_name_contested
+            if not is_left_out or self._awaits_members():
                 return
             entry = self._begin()
             self._entries.changed(entry)
-        if not entry.is_lockout:
+        if not entry.is_lockout or self._pool.cluster.internals.is_name_contested:
             entry.lockout = self._refusal()
         elif self._pool.seeds.is_joining:
             entry.lockout = self._explanation()

@@ -26,7 +26,7 @@ from agent.store.etcd.client import (
 )
 from agent.store.etcd.records import HEAD
 
-__all__ = ["MemberHealth", "compact", "inspect_members", "log_version"]
+__all__ = ["MemberHealth", "OtherPrograms", "compact", "inspect_members", "log_version"]
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +38,10 @@ STATUS_TIMEOUT = 1.0
 QUOTA = "etcd_server_quota_backend_bytes"
 USED = "etcd_mvcc_db_total_size_in_use_in_bytes"
 """Unlike the size of etcd's file, this metric falls after a compaction."""
+STALE_ROUNDS = 2
+"""Rounds with writes after a compaction in which `USED` may still be too high. Only writes lower it."""
+_KEPT = "etcd is not compacted until it is half full, because %s; %s"
+_DISCARDED = "etcd is half full, so its history is discarded although %s; %s"
 _LET_ETCD_COMPACT = "start etcd with --auto-compaction-retention=5m and set store_compact = false"
 _FIXED_IN = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
 """First releases without stale quorum reads after a pause or a change of leader."""
@@ -63,15 +67,14 @@ async def compact(
     """Discard old history while this server leads. By default etcd keeps it until it is full."""
     revisions: deque[int] = deque(maxlen=KEPT_INTERVALS)
     done, reported = 0, ""
-    is_keeping_reported = False
+    other_programs = OtherPrograms(client)
     while True:
         current = revision()
         if revisions and current < revisions[-1]:
             revisions.clear()  # etcd was restored, and does not have them yet
         if len(revisions) == KEPT_INTERVALS and revisions[0] != done and leads():
             try:
-                reason = await _why_keep_history(client)
-                if not reason:
+                if await other_programs.allow_compaction():
                     await _compact(client, revisions[0])
             except EtcdError as error:
                 if str(error) != reported:
@@ -82,26 +85,36 @@ async def compact(
                 reported = str(error)
             else:
                 done, reported = revisions[0], ""
-                if reason and not is_keeping_reported:
-                    is_keeping_reported = True
-                    log.warning(
-                        "etcd is not compacted until it is half full, because %s; %s",
-                        reason,
-                        _LET_ETCD_COMPACT,
-                    )
         revisions.append(current)
         await asyncio.sleep(COMPACT_INTERVAL)
 
 
-async def _why_keep_history(client: EtcdClient) -> str:
-    """Return why the history stays for now; empty if it may go. Raises `EtcdError`."""
-    try:
-        if not await _has_other_keys(client):
-            return ""
-        reason = "another program has keys there"
-    except ForbiddenError:
-        reason = "store_user may not see whether another program has keys there"
-    return "" if await _is_half_full(client) else reason
+class OtherPrograms:
+    """Decides whether the history of an etcd may go although other programs may need it."""
+
+    def __init__(self, client: EtcdClient) -> None:
+        self._client = client
+        self._was_kept: bool | None = None  # the last decision that was logged
+        self._rounds_to_skip = 0
+
+    async def allow_compaction(self) -> bool:
+        """Decide for one round in which etcd has changed. Raises `EtcdError`."""
+        try:
+            if not await _has_other_keys(self._client):
+                return True
+            reason = "another program has keys there"
+        except ForbiddenError:
+            reason = "store_user may not see whether another program has keys there"
+        if self._rounds_to_skip:
+            self._rounds_to_skip -= 1
+            return False
+        is_kept = not await _is_half_full(self._client)
+        if is_kept != self._was_kept:
+            self._was_kept = is_kept
+            log.warning(_KEPT if is_kept else _DISCARDED, reason, _LET_ETCD_COMPACT)
+        if not is_kept:
+            self._rounds_to_skip = STALE_ROUNDS
+        return not is_kept
 
 
 async def _has_other_keys(client: EtcdClient) -> bool:

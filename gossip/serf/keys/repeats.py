@@ -25,7 +25,7 @@ REPEAT_TIME = 60.0
 
 
 class _Install(NamedTuple):
-    step: KeyStep
+    step: "KeyStep"
     query: Query
     until: float  # in the driver's time, which counts a pause
 

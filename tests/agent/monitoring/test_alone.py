@@ -178,3 +178,21 @@ async def test_a_lone_start_that_nobody_refuses_still_suspects_the_network(tmp_p
         await seek(one, seed.gossip)
         await asyncio.sleep(200)
         assert "Either its network or its gossip key is wrong" in receiver.bodies[0]["text"]
+
+
+@virtual_time
+async def test_a_clone_that_has_its_originals_name_and_remembers_no_peer_reports_itself(tmp_path):
+    same = {"pool": CALM, "node_id": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+    async with (
+        hook() as receiver,
+        running("seed", pool=CALM) as seed,
+        running("original", **same) as original,
+    ):
+        await original.agent.join(seed.gossip)
+        notify = (Receiver(receiver.url, Format.JSON),)
+        async with running("original", data_dir=str(tmp_path), notify=notify, **same) as clone:
+            await seek(clone, seed.gossip)
+            await asyncio.sleep(400)
+
+            (message,) = receiver.bodies
+            assert "so one is a copy" in message["text"]

@@ -191,4 +191,4 @@ def test_a_lone_agent_is_not_advised_to_return_to_its_retired_key(machines, is_r
     machines.start("a", encrypt=OLD if is_retired else encode_key(b"x" * 32))
 
     overview = str(machines.get("a", "/v1/agent/overview"))
-    assert ("set encrypt to the current key, and restart this agent" in overview) != is_retired
+    assert ("put that key first" in overview) != is_retired

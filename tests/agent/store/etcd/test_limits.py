@@ -276,7 +276,7 @@ async def test_history_stays_while_another_program_has_a_key(etcd, a, monkeypatc
     assert await is_compacted(etcd), "another datacenter is no other program"
 
 
-async def test_a_shared_etcd_is_compacted_once_it_is_half_full(tmp_path, monkeypatch):
+async def test_a_shared_etcd_is_compacted_once_it_is_half_full(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(upkeep, "COMPACT_INTERVAL", 0.01)
     async with (
         etcd_cluster(tmp_path, 1, "--quota-backend-bytes=4000000") as etcd,
@@ -287,6 +287,18 @@ async def test_a_shared_etcd_is_compacted_once_it_is_half_full(tmp_path, monkeyp
             await fill_to(store, size)
             await run_rounds(store, 3)
             assert await is_compacted(etcd) is is_due
+            assert ("its history is discarded" in caplog.text) is is_due
+
+
+async def test_the_size_just_after_a_compaction_causes_no_further_one(a, monkeypatch):
+    async def yes(_client):
+        return True
+
+    monkeypatch.setattr(upkeep, "_has_other_keys", yes)
+    monkeypatch.setattr(upkeep, "_is_half_full", yes)
+    others = upkeep.OtherPrograms(a.engine.client)
+
+    assert [await others.allow_compaction() for _ in range(4)] == [True, False, False, True]
 
 
 @pytest.mark.parametrize("failing", ["keys", "metrics", "quota"])

@@ -342,3 +342,14 @@ async def test_a_container_joins_a_pool_on_other_machines(other_machines, tmp_pa
     shell(f"ip netns exec web-2 {shlex.join(GOSSIP)} event -wait=30s deploy v4", ROOT)
     shell("docker stop gossip")
     await both_machines_list_the_container_as(LEFT)
+
+
+async def test_only_the_agents_user_and_root_use_the_keys_in_a_container(checkout):
+    shell(COMPOSE, checkout)
+    await one_pool()
+    server = container_of("server")
+
+    assert "remove" in shell(f"docker exec {server} gossip keyring -rotate")
+    assert "[3/3]" in shell(f"docker exec --user=0 {server} gossip keyring -list")
+    refusal = shell(f"docker exec --user=65534 {server} gossip keyring -list 2>&1 || true")
+    assert "the gossip keys are closed" in refusal

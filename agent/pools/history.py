@@ -17,6 +17,7 @@ from gossip.stories import HIDDEN, redact, tell
 from gossip.swim.detection import false_accusers
 from gossip.swim.evidence import State
 lazy from gossip.aio import Cluster
+lazy from gossip.events import Member
 lazy from gossip.swim.evidence import Change
 
 __all__ = ["History"]
@@ -103,14 +104,18 @@ class History:
         member = cluster.member(name)
         if member is None or cluster.state_of(name) is not State.FAILED:
             return ""
+        successor = self.holder_of_address(member)
+        return successor if not successor or visible is None or visible(successor) else HIDDEN
+
+    def holder_of_address(self, absent: Member) -> str:
+        """Return the live member that has another's gossip address and port, or "" if there is none."""
+        cluster = self._cluster
         if self._live_version != cluster.members_version:
             self._live_version = cluster.members_version
             live = (one for one in cluster.members() if one.status is MemberStatus.ALIVE)
             self._live_at = {(one.addr, one.port): one.name for one in live}
-        successor = self._live_at.get((member.addr, member.port), "")
-        if cluster.state_of(successor) is not State.ALIVE:
-            return ""
-        return successor if visible is None or visible(successor) else HIDDEN
+        holder = self._live_at.get((absent.addr, absent.port), "")
+        return holder if cluster.state_of(holder) is State.ALIVE else ""
 
     def loss(self) -> Loss | None:
         """Return the extent of general packet loss, if there is any."""

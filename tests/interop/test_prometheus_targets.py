@@ -59,16 +59,16 @@ async def test_a_failed_member_is_down_and_one_that_left_is_gone(tmp_path):
         async def shows(**expected):
             async def is_so():
                 series = (await ask("query?query=up"))["result"]
-                return {one["metric"]["name"]: int(one["value"][1]) for one in series} == expected
+                return {one["metric"]["member"]: int(one["value"][1]) for one in series} == expected
 
             await eventually(is_so, within=50, what=prometheus.tail, every=0.2)
 
         await shows(one=1, dies=1, leaves=1, six=1)
-        found = {one["labels"]["name"]: one for one in (await ask("targets"))["activeTargets"]}
+        found = {one["labels"]["member"]: one for one in (await ask("targets"))["activeTargets"]}
         assert found["six"]["labels"] == {
             "instance": f"[::1]:{scraped}",
             "job": "six",
-            "name": "six",
+            "member": "six",
             "datacenter": "dc1",
             "tag_app": "web",
         }

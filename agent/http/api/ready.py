@@ -5,6 +5,7 @@ from functools import partial
 lazy from collections.abc import Callable
 
 from agent.http.access import OPEN, authorize
+from agent.http.api.lost_conditions import refuse_slips, refuse_tag_keys
 from agent.http.api.member_selection import (
     EXACT_SELECTORS,
     READS_MEMBERS,
@@ -12,11 +13,13 @@ from agent.http.api.member_selection import (
     positive_number,
     refuse_if_list_is_blocked,
 )
-from agent.http.api.unknown_parameters import unknown_headers
+from agent.http.api.slips import is_known_tag
+from agent.http.api.unknown_parameters import unknown_headers, unknown_names
 from agent.http.endpoint import Call, Methods, Reply, Route, Variant
 from agent.http.error_responses import HttpError, escaped
 from agent.http.query import blocking
 from agent.pools.headcount import Headcount
+from gossip.errors import GossipError
 from gossip.events import MemberStatus
 lazy from agent.pools.pool import Pool
 lazy from gossip.events import Member
@@ -50,17 +53,38 @@ async def ready(call: Call) -> Reply:
 
     With ``?at-least=``, so many live members must also match ``?where=`` and ``?member=``.
     """
+    if call.parameters:
+        refuse_slips(call, _COUNTING)
+        await _refuse_readable_tag_keys(call)
     return _reply(call, why_not_ready(call))
+
+
+async def _refuse_readable_tag_keys(call: Call) -> None:
+    """This route is open to all, so it names a tag's key only to a client that may list members."""
+    agent = call.agent
+    if not any(is_known_tag(name, agent.cluster) for name in unknown_names(call, _COUNTING)):
+        return
+    try:
+        refuse_if_list_is_blocked(call)
+        if agent.config.acl_datacenter:
+            await authorize(READS_MEMBERS, call, local=True)
+        elif _needs_token_to_read(call):
+            return
+    except HttpError, GossipError:
+        return
+    refuse_tag_keys(call, _COUNTING, agent.lan)
 
 
 async def ready_with_members(call: Call) -> Reply:
     """Like `ready`, once enough live members match, or after ``?wait=``."""
+    refuse_slips(call, _COUNTING)
     selection = MemberSelection(call)
     wanted = len(selection.names) or 1
     if call.has("at-least"):
         wanted = positive_number(call, "at-least", most=MAX_AT_LEAST)
     if (pool := selection.pool) is None:
         return _reply(call, "Not ready: this agent is not in the WAN pool")
+    refuse_tag_keys(call, _COUNTING, pool)
     clock = asyncio.get_running_loop().time
     deadline = clock() + _wait(call)
     while True:

@@ -2,6 +2,11 @@
 
 All labels begin with ``__meta_``, as those of Prometheus's own discoveries do. It drops them unless
 the job keeps them. So a changed tag starts no new series, and no tag can replace ``job``.
+
+A member that should run stays a target while it is down, so that its ``up`` becomes 0 instead of
+disappearing: it has failed, is expected back from a shutdown, or is awaited since this agent's restart.
+That ends when a live member has its gossip address and port. Prometheus would otherwise store the
+successor's metrics a second time, under the dead name. The successor need not be selected, or readable.
 """
 
 import re
@@ -10,6 +15,7 @@ from zlib import crc32
 lazy from collections.abc import Mapping, Sequence
 
 from agent.http.answers import row_json
+from agent.http.api.lost_conditions import refuse_slips, refuse_tag_keys
 from agent.http.api.member_selection import (
     EXACT_SELECTORS,
     READS_MEMBERS,
@@ -22,6 +28,7 @@ from agent.http.api.unknown_parameters import unknown_headers
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from gossip.events import MemberStatus
+from gossip.serf.status.awaited import RETURN_TIMEOUT
 from gossip.wire.address import join_host_port
 lazy from gossip.events import Member
 
@@ -29,6 +36,8 @@ __all__ = ["routes"]
 
 PREFIX = "__meta_gossip_"
 MAX_PORT = 65535
+_KNOWN = frozenset({"port", *EXACT_SELECTORS})
+JUST_RESTARTED = "Not ready: this agent has just restarted, and has not met its pool again"
 _NOT_IN_LABEL = re.compile("[^a-zA-Z0-9_]")
 
 
@@ -47,30 +56,49 @@ def routes() -> tuple[Route, ...]:
 
 
 async def targets(call: Call) -> Reply:
-    """List the members that have not left as [targets for Prometheus](metrics.md#find-the-members).
+    """List the members that run or should run as [targets for Prometheus](metrics.md#find-the-members).
 
-    ``?port=`` is required. ``?where=`` and ``?member=`` select. An agent that is not ready
-    answers 503, so that Prometheus keeps its last targets.
+    ``?port=`` is required. ``?where=`` and ``?member=`` select. An agent that is not ready,
+    or has just restarted and knows no peer, answers 503, so that Prometheus keeps its last targets.
     """
+    refuse_slips(call, _KNOWN)
     if not call.has("port"):
         raise HttpError(400, "Missing port: name the one to scrape, as in ?port=9100")
     port = positive_number(call, "port", most=MAX_PORT)
     selection = MemberSelection(call)
-    headers = unknown_headers(call, {"port", *EXACT_SELECTORS})
+    headers = unknown_headers(call, _KNOWN)
     if reason := why_not_ready(call):
         return Reply(status=503, text=reason)
     if (pool := selection.pool) is None:
         return Reply([], headers)
+    refuse_tag_keys(call, _KNOWN, pool)
+    internals = pool.cluster.internals
+    if internals.has_former_pool and internals.reports.uptime < RETURN_TIMEOUT:
+        return Reply(status=503, text=JUST_RESTARTED)
     datacenter, pretty = call.agent.config.datacenter, call.pretty
+    expected = frozenset(pool.absences.expected())
+    awaited = frozenset(internals.awaited())
+
+    def candidates() -> list[Member]:
+        departures = filter(None, map(internals.departure, sorted(expected)))
+        unlisted = {one.member.name: one.member for one in departures}
+        unlisted |= {one.name: one for one in internals.awaited_members()}
+        others = [one for one in unlisted.values() if pool.cluster.member(one.name) is None]
+        return selection.candidates(pool) + others
+
+    def is_target(member: Member) -> bool:
+        if member.status is MemberStatus.ALIVE:
+            return True
+        is_wanted = member.status is not MemberStatus.LEFT or member.name in expected
+        return is_wanted and not pool.history.holder_of_address(member)
 
     def select(found: Sequence[Member]) -> Sequence[Member]:
-        # A failed member stays, so that its `up` becomes 0 instead of disappearing.
-        present = [one for one in selection.among(found) if one.status is not MemberStatus.LEFT]
-        return call.visible(present)
+        return call.visible(list(filter(is_target, selection.among(found))))
 
     def render(member: Member) -> str:
         labels = {
             f"{PREFIX}name": member.name,
+            f"{PREFIX}status": "awaited" if member.name in awaited else member.status.name.lower(),
             f"{PREFIX}datacenter": member.tags.get("dc", datacenter),
             **_tag_labels(member.tags),
         }
@@ -78,9 +106,9 @@ async def targets(call: Call) -> Reply:
         return row_json(group, pretty=pretty)
 
     return Reply(
-        lambda: Rows(selection.candidates(pool), render, select, is_indented=pretty),
+        lambda: Rows(candidates(), render, select, is_indented=pretty),
         headers,
-        version=(pool.name, pool.members_index, port, selection.key),
+        version=(pool.name, pool.members_index, port, selection.key, expected, awaited),
     )
 
 

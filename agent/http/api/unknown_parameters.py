@@ -6,7 +6,14 @@ lazy from collections.abc import Container, Sequence
 from agent.http.access_log import shown_name
 lazy from agent.http.endpoint import Call
 
-__all__ = ["MAX_NAME", "OF_CONSUL_CLIENTS", "quoted", "unknown_headers", "unknown_warning"]
+__all__ = [
+    "MAX_NAME",
+    "OF_CONSUL_CLIENTS",
+    "quoted",
+    "unknown_headers",
+    "unknown_names",
+    "unknown_warning",
+]
 
 OF_CONSUL_CLIENTS = frozenset({
     "cached", "consistent", "index", "max_stale", "near", "ns", "partition", "relay-factor", "stale",
@@ -25,8 +32,13 @@ MAX_NAME = 40
 
 def unknown_headers(call: Call, known: Container[str]) -> dict[str, str]:
     """Return the header that names the unknown parameters of a read, if it has any."""
-    names = [name for name in call.parameters if not (name in known or name in _OF_ANY_READ)]
+    names = unknown_names(call, known)
     return {"X-Gossip-Warning": unknown_warning(names)} if names else {}
+
+
+def unknown_names(call: Call, known: Container[str]) -> list[str]:
+    """Return the unknown parameters of a read."""
+    return [name for name in call.parameters if not (name in known or name in _OF_ANY_READ)]
 
 
 def unknown_warning(names: Sequence[str]) -> str:

@@ -273,7 +273,7 @@ OPERATIONS: dict[str, list[Operation]] = {
                 _WAN,
             ),
             {JSON: array(ref("TargetGroup"))},
-            errors={"503": "The agent has not met another member."},
+            errors={"503": "The agent has not met another member, or has just restarted."},
         )
     ],
     "/v1/agent/members/": [

@@ -117,7 +117,7 @@ async def test_the_key_of_a_member_that_has_left_counts_unless_it_was_a_worker(w
 
 @pytest.mark.virtual_time
 async def test_a_token_learns_no_key_of_a_member_that_it_may_not_read(monkeypatch):
-    monkeypatch.setattr("agent.http.api.fire_unknown.may_read", lambda *_: False)
+    monkeypatch.setattr("agent.http.api.slips.may_read", lambda *_: False)
     async with running(tags={"secret": "1"}) as one:
         assert (await fire(one, "deploy?secret=1"))["Warning"] == f'{IGNORED}"secret".'
 

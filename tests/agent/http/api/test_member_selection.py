@@ -291,6 +291,7 @@ async def test_a_failed_member_stays_a_target_and_one_that_left_goes(pool):
         "targets": ["127.0.0.1:9100"],
         "labels": {
             "__meta_gossip_name": "web-1",
+            "__meta_gossip_status": "failed",
             "__meta_gossip_datacenter": "east",
             "__meta_gossip_tag_app": "web",
             "__meta_gossip_tag_dc": "east",
@@ -319,3 +320,45 @@ async def test_no_tag_replaces_another_ones_label(pool):
 async def test_a_first_agent_lists_itself_as_a_target():
     async with running() as one:
         assert (await targets(one))["one"]["targets"] == ["127.0.0.1:9100"]
+
+
+# Conditions that would be lost
+
+
+@pytest.mark.parametrize(
+    ("target", "advice"),
+    [
+        (READY + "at_least=9", "Write ?at-least"),
+        (READY + "atleast=9", "Write ?at-least"),
+        (READY + "At-Least=9", "Write ?at-least"),
+        (READY + "at-least=2&wehre=app=db", "Write ?where"),
+        (READY + "at-least=2&service=db", "?member=NAME"),
+        (READY + "node=zz", "?member=NAME"),
+        (READY + "app=db", "?where=app=VALUE"),
+        (READY + "at-least=2&app=db", "?where=app=VALUE"),
+        (TARGETS + "tag=app=db", "?where=KEY=VALUE"),
+        (TARGETS + "members=db", "Write ?member"),
+        (TARGETS + "app=db", "?where=app=VALUE"),
+    ],
+)
+async def test_a_condition_that_would_be_ignored_is_refused(pool, target, advice):
+    one, _ = pool
+    answer = await one.get(target)
+    assert (answer.status, advice in answer.text) == (400, True), answer.text
+
+
+@pytest.mark.parametrize("route", [READY, READY + "at-least=2&", TARGETS])
+async def test_other_parameters_stay_accepted(pool, route):
+    one, _ = pool
+    answer = await one.get(route + "_=123&probe-of=kubelet&node-meta=&stale")
+    assert (answer.status, '"_", "probe-of"' in answer.headers[WARNING]) == (200, True)
+
+
+async def test_the_open_probe_reveals_no_tag_to_a_token_that_may_not_read_it():
+    acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
+    async with server("one", "dc1", KEY, bootstrap=True, tags={"app": "web"}, **acls) as one:
+        await eventually(lambda: one.agent.serving_store)
+
+        assert (await one.get(READY + "app=db")).status == 200
+        assert (await one.get(READY + "app=db&token=unknown")).status == 200
+        assert (await one.get(READY + "app=db&token=master")).status == 400

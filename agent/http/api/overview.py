@@ -48,6 +48,7 @@ from agent.http.reading import store_of
 from agent.monitoring.overview import Overview, Shows, round_trip
 from agent.monitoring.reach import lone_warning
 from agent.monitoring.survey import CATALOG_PATH, WAN_PATH, Report
+from agent.pools.phrases import some_names
 lazy from agent.pools.pool import Pool
 
 __all__ = ["pool_of", "report_for", "routes", "visible_members"]
@@ -86,6 +87,10 @@ async def agreement(call: Call) -> Reply:
     """Tell whether the members consider the same members alive."""
     pool, shows = pool_of(call), visible_members(call)
     data = (await pool.agreement.compare()).render(shows)
+    # All members that are asked may agree because they are on one side of a partition.
+    if failed := sorted(filter(shows, pool.cluster.internals.failed_names())):
+        data["Failed"] = failed
+        data["Text"] += f" Listed as failed, and not asked: {some_names(failed)}."
     warning = lone_warning(pool, may_name=shows is None)
     return Reply(data | {"Warning": warning} if warning else data)
 

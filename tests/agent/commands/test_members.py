@@ -329,6 +329,17 @@ def test_agreement_takes_no_selector(fake, gossip):
     assert "takes no -where or -member" in err
 
 
+@pytest.mark.parametrize(("silent", "status"), [([], 0), (["c"], 2)])
+def test_agreement_names_each_failed_member_and_keeps_its_status(fake, gossip, silent, status):
+    result = {"Text": "2 of 2 agree.", "Differ": [], "Silent": silent, "Failed": list("defgh")}
+    fake.answer("/v1/agent/agreement", Answer.of(result))
+
+    code, out, err = gossip("members", "-agreement")
+
+    assert (code, re.findall(r"(\w+) +not asked", out)) == (status, list("defgh"))
+    assert "partitioned" in err
+
+
 def test_watch_shows_only_the_selected_members(fake, gossip, monkeypatch):
     lists = [
         [member("a", app="web"), member("b")],

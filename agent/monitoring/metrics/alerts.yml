@@ -3,8 +3,74 @@
 groups:
   - name: gossip
     rules:
+      # The recording rules come first, because the alerts read their results in the same evaluation.
+      #
+      # If the job gives its targets the label `member`, as `up` then shows, Prometheus renames ours
+      # to `exported_member`. These three rules undo that.
+      - record: gossip:failed_members
+        expr: >-
+          max by (job, instance, pool, member) (
+            gossip_failed_members unless on (job, instance, member) up
+            or label_replace(
+              gossip_failed_members and on (job, instance, member) up,
+              "member", "$1", "exported_member", "(.*)"
+            )
+          )
+
+      - record: gossip:missing_members
+        expr: >-
+          max by (job, instance, pool, member) (
+            gossip_missing_members unless on (job, instance, member) up
+            or label_replace(
+              gossip_missing_members and on (job, instance, member) up,
+              "member", "$1", "exported_member", "(.*)"
+            )
+          )
+
+      - record: gossip:unhealthy_members
+        expr: >-
+          max by (job, instance, member) (
+            gossip_unhealthy_members unless on (job, instance, member) up
+            or label_replace(
+              gossip_unhealthy_members and on (job, instance, member) up,
+              "member", "$1", "exported_member", "(.*)"
+            )
+          )
+
+      # Each scraped agent's live members. In a partition, that is the size of its side.
+      - record: gossip:side_size
+        expr: max by (job, instance, pool) (gossip_members{status="alive"})
+
+      - record: gossip:smaller_side
+        expr: gossip:side_size < on (job, pool) group_left max by (job, pool) (gossip:side_size)
+
+      # The agents whose failed and missing members raise no alert: those of a smaller side, and
+      # those of the previous release beside a current one. Only current ones have gossip_own_name,
+      # and omit the members that were replaced.
+      - record: gossip:overruled
+        expr: >-
+          gossip:smaller_side
+          or (gossip:side_size unless on (job, instance, pool) gossip_own_name)
+          and on (job, pool) (gossip_own_name unless on (job, instance, pool) gossip:smaller_side)
+
+      # First term: an agent answers scrapes and lists failures, while another lists it as failed.
+      # Second term: agents that have too many failures to name them all have shared no side ID
+      # for a minute.
+      - record: gossip:partition
+        expr: >-
+          group by (job, pool) (
+            label_replace(gossip_own_name{agent!=""} == 1, "member", "$1", "agent", "(.*)")
+            and on (job, instance, pool) gossip:failed_members > 0
+            and on (job, pool, member) gossip:failed_members
+          )
+          or group by (job, pool) (
+            max by (job, pool) (min_over_time(gossip_side_id[1m]) and gossip_side_id > 0)
+            > min by (job, pool) (max_over_time(gossip_side_id[1m]) and gossip_side_id > 0)
+          )
+
       # The other rules need an agent that answers. A job counts as ours if it has had our
-      # metrics, and for as long as this alert lasts.
+      # metrics, and for as long as this alert lasts. The job needs static targets: if service
+      # discovery removes them all, there is no `up`, and the job looks retired.
       - alert: GossipNoAgentScraped
         expr: >-
           max by (job) (up) == 0
@@ -18,16 +84,34 @@ groups:
           summary: "No agent of the job {{ $labels.job }} can be scraped, so its other alerts are silent."
           description: See the errors on Prometheus's page of targets. Run `gossip top` on any member.
 
-      # One alert for each named member, and one for the rest. An agent that is cut off sees all
-      # others as failed, so its names count only if no better agent is scraped. The last line
-      # covers agents that name nobody.
+      - alert: GossipPartition
+        expr: gossip:partition
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.pool }} pool is partitioned: running agents list each other as failed."
+          description: >-
+            Run `gossip members` on each scraped agent to see the sides, and check the network
+            between them. The members of a smaller side also raise GossipMemberFailed.
+
+      # One alert for each member that the largest side names, and one for the rest. If a partition
+      # has several largest sides, all of them must name the member. The last term covers agents
+      # that name nobody.
       - alert: GossipMemberFailed
         expr: >-
           max by (job, pool, member) (
-            gossip_failed_members
-            unless on (job, instance, pool) (gossip_isolated == 1 and on (job, pool) gossip_isolated == 0)
+            gossip:failed_members unless on (job, instance, pool) gossip:overruled
           ) > 0
-          or on (job, pool) max by (job, pool) (gossip_members{status="failed"}) > 0
+          unless (
+            count by (job, pool, member) (
+              gossip:failed_members > 0 unless on (job, instance, pool) gossip:smaller_side
+            )
+            < on (job, pool) group_left count by (job, pool) (gossip:side_size unless gossip:smaller_side)
+            and on (job, pool) gossip:partition
+          )
+          or on (job, pool) max by (job, pool) (
+            gossip_members{status="failed"} unless on (job, pool) gossip:failed_members
+          ) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -38,16 +122,21 @@ groups:
 
       # A client that hangs in its reboot has the status "left", like a retired one.
       - alert: GossipMemberMissing
-        expr: max by (job, pool) (gossip_missing_members) > 0
+        expr: >-
+          max by (job, pool, member) (
+            gossip:missing_members unless on (job, instance, pool) gossip:overruled
+          ) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Members of the {{ $labels.pool }} pool that are late after a shutdown: {{ $value }}."
-          description: Run `gossip top` for their names, and check whether their machines have started.
+          summary: >-
+            {{ if $labels.member }}{{ $labels.member }} is late after a shutdown in the {{ $labels.pool }} pool.
+            {{- else }}Late members of the {{ $labels.pool }} pool that no alert names: {{ $value }}.{{ end }}
+          description: Run `gossip top` to see who is late, and check whether the machine has started.
 
       # The member has already waited for its report_checks delay.
       - alert: GossipMemberUnhealthy
-        expr: max by (job, member) (gossip_unhealthy_members) > 0
+        expr: max by (job, member) (gossip:unhealthy_members) > 0
         labels: {severity: critical}
         annotations:
           summary: '{{ or $labels.member "A member" }} has reported a critical check, and no recovery yet.'

@@ -24,7 +24,7 @@ FIRST_CHECK_TIMEOUT = 0.5
 """Seconds that a scrape waits for the first such check. Netdata gives up after one."""
 BATCH = 64
 """Series rendered in one turn of the loop."""
-_NODE_LABELS = {"accuser", "member"}
+_NODE_LABELS = {"accuser", "agent", "member"}
 
 
 class Reporter:

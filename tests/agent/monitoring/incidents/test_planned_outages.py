@@ -16,7 +16,8 @@ SERVER = {"server": True, "leave_on_terminate": False, "ports": Ports(serf_wan=8
 
 async def missing_members(pool):
     gauges = (await pool.get("c", "metrics"))["Gauges"]
-    return [one["Value"] for one in gauges if one["Name"] == "gossip.missing_members"]
+    missing = [one for one in gauges if one["Name"] == "gossip.missing_members"]
+    return {one["Labels"]["member"]: one["Value"] for one in missing}
 
 
 @pytest.mark.parametrize("returns", [True, False])
@@ -24,13 +25,13 @@ def test_the_gauge_counts_a_hanging_reboot_and_no_retired_member(play, returns):
     async def story(pool, fleet):
         await fleet.stop("a")
         await fleet.stop("b", for_good=True)
-        assert await missing_members(pool) == [0]
+        assert await missing_members(pool) == {"": 0}
         await asyncio.sleep(EXPECT_BACK + 5)
-        assert await missing_members(pool) == [1]
+        assert await missing_members(pool) == {"a": 1, "": 0}
 
         await (fleet.start("a") if returns else fleet.force_leave("a", at="c", prune=False))
         await asyncio.sleep(5)
-        assert await missing_members(pool) == [0]
+        assert await missing_members(pool) == {"": 0}
 
     play(story)
 
@@ -40,10 +41,10 @@ def test_the_gauge_waits_for_the_end_of_a_hold(play):
         await fleet.announce_maintenance("a", HOLD)
         await fleet.stop("a")
         await asyncio.sleep(HOLD - 20)
-        assert await missing_members(pool) == [0]
+        assert await missing_members(pool) == {"": 0}
 
         await asyncio.sleep(40)
-        assert await missing_members(pool) == [1]
+        assert await missing_members(pool) == {"a": 1, "": 0}
 
     play(story)
 

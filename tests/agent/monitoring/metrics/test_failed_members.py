@@ -59,3 +59,7 @@ async def test_members_that_a_token_may_not_read_are_only_counted():
 
         assert await failed(lead, "t") == {"web": 1, "": 2}
         assert "secret" not in (await lead.get(f"{JSON}?token=t")).text
+        assert 'gossip_own_name{pool="lan",agent=""}' in await scrape(lead, "t")
+        agreement = await lead.get("/v1/agent/agreement?token=t")
+        assert agreement.json["Failed"] == ["web"]
+        assert "secret" not in agreement.text

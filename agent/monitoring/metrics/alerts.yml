@@ -44,8 +44,8 @@ groups:
       - record: gossip:smaller_side
         expr: gossip:side_size < on (job, pool) group_left max by (job, pool) (gossip:side_size)
 
-      # The agents whose failed and missing members raise no alert: those of a smaller side, and
-      # those of the previous release beside a current one. Only current ones have gossip_own_name,
+      # The agents whose failed and missing members are ignored. They are on a smaller side, or
+      # run the previous release beside a current one. Only current ones have gossip_own_name,
       # and omit the members that were replaced.
       - record: gossip:overruled
         expr: >-

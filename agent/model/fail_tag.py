@@ -1,4 +1,4 @@
-"""The tag by which a member with ``report_checks`` says that it is unhealthy.
+"""The tag by which a member says that it is unhealthy: a check stays critical, or a deployment has failed.
 
     tag `gfail`   unhealthy:6953a1f0c2d4,6953a2117b09+
 
@@ -6,7 +6,7 @@ Each entry is an *incident ID*, which the code and the stored file call `key`. I
 two random bytes, and members that fail together choose the same one. So all agents derive the same
 ``id`` for their messages, whenever they start. An incident ID has one of three states:
 
-    ID    a check has been critical for the member's delay
+    ID    a check has been critical for the member's delay, or a deployment has failed
     ID?   the same before the agent's restart. It keeps an incident open, but opens none
     ID+   its checks have recovered. An ID that merely vanishes proves no recovery
 

@@ -51,10 +51,12 @@ class Condition:
         self._statement = statement
         self._rights = rights
         self._is_unhealthy = is_unhealthy
-        self._failing = [check for check in statement.checks if self._may_see(check)]
+        checks = [check for check in statement.checks if not check.event]
+        self._deployments = [check.event for check in statement.checks if check.event]
+        self._failing = [check for check in checks if self._may_see(check)]
         # Only a member that tells the pool of its failures reveals that a hidden check has one.
-        hidden = 0 if statement.reports_checks else len(statement.checks) - len(self._failing)
-        self._omitted = statement.total - len(self._failing) - hidden
+        hidden = 0 if statement.reports_checks else len(checks) - len(self._failing)
+        self._omitted = statement.total - len(self._deployments) - len(self._failing) - hidden
         # The pool is not told of warnings, so hidden ones are not counted. It was told of troubles.
         warnings, troubles = statement.warnings or (), statement.troubles or ()
         self._warnings = [check for check in warnings if self._may_see(check)]
@@ -70,12 +72,9 @@ class Condition:
         """Return a sentence for each check."""
         notes = [*map(check_story, self._only_listed()), *self._stated_notes()]
         if overdue := self._statement.maintenance_overdue:
-            silence = (
-                " It reports no check until that ends." if self._statement.reports_checks else ""
-            )
             notes.append(
                 f"{self._name} is still in maintenance, although its -for ran out"
-                f" {roughly(overdue)} ago.{silence}"
+                f" {roughly(overdue)} ago."
             )
         elif self._failing and self._statement.in_maintenance and self._statement.reports_checks:
             notes.append(
@@ -121,7 +120,7 @@ class Condition:
             return f"Look at {self._warnings[0].service or self._warnings[0].name} on {name}."
         if any(check.is_critical for check in self._failing):
             return f"Wait for the first result. If none comes, look at the check on {name}."
-        if self._failing or self._is_unhealthy:
+        if self._failing or (self._is_unhealthy and not self._deployments):
             return "Wait: it has recovered once its checks stay good for its report_checks delay."
         return ""
 
@@ -171,13 +170,18 @@ class Condition:
     def _stated_notes(self) -> list[str]:
         told = {check.check_id for check in self._only_listed()}
         checks = [check for check in self._failing if check.id not in told]
-        notes = list(map(self._story, checks))
+        notes = [*map(self._deployment_story, self._deployments), *map(self._story, checks)]
         if self._omitted:
             notes.append(f"Not shown: {counted(self._omitted, 'failing check')} of {self._name}.")
         notes += self._warning_notes()
         if (checks or self._warnings) and (why := self._why_no_output()):
             notes.append(why)
         return notes
+
+    def _deployment_story(self, event: str) -> str:
+        is_readable = self._rights is None or self._rights.reads("event", event)
+        subject = f'the retained event "{event}"' if is_readable else "a retained event"
+        return f"The handler of {subject} has failed on {self._name}, and has not succeeded since."
 
     def _warning_notes(self) -> list[str]:
         notes = [

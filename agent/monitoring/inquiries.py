@@ -146,7 +146,7 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
         troubles=tuple(
             _bounded_trouble(trouble, with_output=with_output)
             for trouble in report.troubles[-MAX_TROUBLES:]
-            if len(trouble.check.service) <= MAX_SUBJECT
+            if _fits(trouble.check)
         ),
     )
 
@@ -162,6 +162,11 @@ def _without_list(report: Report) -> Statement:
     return Statement(problem, _bounded_checks(checks, with_output=False), len(checks))
 
 
+def _fits(check: FailingCheck) -> bool:
+    """Rights go by these names, so a check is omitted rather than cut."""
+    return max(len(check.service), len(check.event)) <= MAX_SUBJECT
+
+
 def _bounded_checks(
     checks: tuple[FailingCheck, ...], *, with_output: bool
 ) -> tuple[FailingCheck, ...]:
@@ -170,12 +175,13 @@ def _bounded_checks(
             id=_cut(check.id, MAX_NAME),
             name=_cut(check.name or check.id, MAX_NAME),
             service=_cut(check.service, MAX_SUBJECT),
+            event=_cut(check.event, MAX_SUBJECT),
             key=_cut(check.key, MAX_NAME),
             failed_runs=min(check.failed_runs, MAX_COUNT),
             output=_cut(check.output or "", MAX_EXCERPT) if with_output else None,
         )
         for check in checks[:MAX_FAILING]
-        if len(check.service) <= MAX_SUBJECT
+        if _fits(check)
     )
 
 

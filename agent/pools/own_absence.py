@@ -56,6 +56,7 @@ class OwnAbsence:
     Attributes:
         tags: the tags that are announced now.
         is_stopping: `promise_return` was called, so the agent will stop in a moment.
+        on_hold: called when a hold has begun, or was changed or cancelled.
     """
 
     def __init__(
@@ -67,6 +68,7 @@ class OwnAbsence:
     ) -> None:
         self.tags: dict[str, str] = {}
         self.is_stopping = False
+        self.on_hold: Callable[[], None] = lambda: None
         self._clusters = clusters
         self._path = path
         self._tasks = tasks
@@ -79,6 +81,10 @@ class OwnAbsence:
     def is_holding(self) -> bool:
         """Whether notifications are held back now."""
         return HOLD_TAG in self.tags
+
+    def hold_left(self) -> float:
+        """Return the seconds until the hold runs out: 0 once it has, and infinite without a hold."""
+        return max(self._hold_ends_at - time.monotonic(), 0.0)
 
     def maintenance_overdue(self) -> float:
         """Return the seconds by which the node's maintenance has outlasted its hold, or 0."""
@@ -134,6 +140,7 @@ class OwnAbsence:
     async def _begin(self, seconds: float) -> None:
         await self._publish_hold(seconds)
         self._hold_ends_at = time.monotonic() + seconds if seconds else inf
+        self.on_hold()
         if self._countdown is not None:
             self._countdown.cancel()
         if seconds > 0:

@@ -1,4 +1,4 @@
-"""Follows which live members report a critical check, and how they group; see `agent.model.fail_tag`.
+"""Follows which live members report a lasting failure, and how they group; see `agent.model.fail_tag`.
 
 Members that fail together should be one message, and no agent coordinates that. So a new incident
 ID first *gathers*: any member that turns unhealthy meanwhile takes it instead of making one.
@@ -68,7 +68,7 @@ class UnhealthyMembers:
 
     @property
     def names(self) -> Collection[str]:
-        """The live members that have reported a critical check, and no recovery yet."""
+        """The live members that have reported a check or a deployment, and no recovery yet."""
         return self._keys.keys()
 
     def gathering(self) -> list[str]:

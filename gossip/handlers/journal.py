@@ -87,6 +87,7 @@ class RunJournal:
         on_out_of_order: called with the name of a `latest` event whose last run is dated before another
             run or a skipped event. A wrong clock can cause that too.
         on_noted: called when a run has begun or ended.
+        on_failed: called after that if the last event of its name has failed at any handler.
     """
 
     def __init__(self, cluster: PoolView, folder: Path | None, aside: Aside) -> None:
@@ -95,6 +96,7 @@ class RunJournal:
         self.keys = HandlerKeys(folder and folder / "handlers")
         self.on_out_of_order: Callable[[str], None] = lambda _name: None
         self.on_noted: Callable[[], None] = lambda: None
+        self.on_failed: Callable[[], None] = lambda: None
         self._cluster = cluster
         self._aside = aside
         self._table = RunTable()
@@ -223,6 +225,8 @@ class RunJournal:
         is_latest = any(run.name in options.latest for run in runs)
         self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
         self.on_noted()
+        if any(self.has_failed(run.name) for run in runs):
+            self.on_failed()
 
     def _with_order_checked(self, run: Run, taken: Taken) -> Run:
         """Compare a new run's date with the last one's. Drop a date that would be misread as a loss."""
@@ -274,6 +278,11 @@ class RunJournal:
             run.state is ReceiptState.FAILED and not run.is_unknown and self._counts(run)
             for run in self._table.last(name).values()
         )
+
+    def last_run(self, name: str) -> Run | None:
+        """Return the last run of a name in this pool, with the worst outcome among the handlers."""
+        last = self._last(name)
+        return last if last and self._counts(last) else None
 
     def report(
         self, question: Question, report: Report, handlers: Collection[HandlerOptions]

@@ -25,7 +25,7 @@ The finer rules of the fields are:
 * ``Checks`` has one check of each service before the second of any. Each has ``Node``, ``CheckID``,
   ``Name``, ``ServiceName``, ``Maintenance``, and 512 characters of ``Output`` and ``Notes``. The
   agent's own checks are always current, also without a server.
-* ``Unhealthy`` has the sorted names of the live members that have reported a critical check and no
+* ``Unhealthy`` has the sorted names of the live members that have reported a lasting failure and no
   recovery. It is empty for the WAN pool.
 * Each of ``Datacenters`` has ``Name``, ``State``, the numbers of ``Alive`` and ``Failed`` servers,
   ``Flaps``, and the ``Port`` and ``Error`` of a failed probe. ``Expected`` and ``Due`` name the

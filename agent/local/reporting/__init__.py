@@ -1,8 +1,9 @@
-"""``report_checks``: announces to the pool that a check of this agent stays critical.
+"""Announces to the pool that a check stays critical (``report_checks``), or a deployment has failed.
 
 It knows nothing of incidents or messages. The path of a failure:
 
 1. `agent/local/reporting/troubles.py` adds up for how long each check has been critical.
+   `agent/local/reporting/deployments.py` adds the failed runs that no command has waited for.
 2. `agent/local/reporting/reporter.py` then assigns an incident ID, and publishes it in the tag of
    `agent/model/fail_tag.py`. `agent/local/reporting/saved.py` keeps it across a restart.
    `agent/local/reporting/turns.py` rotates the IDs through the tag if they do not all fit.

@@ -3,12 +3,14 @@
 An explanation also gets the warnings and the past troubles.
 """
 
-from agent.local.reporting.excerpts import excerpt_of
+from agent.local.reporting.deployments import PREFIX, event_of
+from agent.local.reporting.excerpts import MAX_SUBJECT, excerpt_of
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import Status
+from gossip.wire.report import FailingCheck
 lazy from agent.local.checks import Check, Checks
 lazy from agent.local.reporting.reporter import CheckReporter
-lazy from gossip.wire.report import FailingCheck, Question, Report
+lazy from gossip.wire.report import Question, Report
 
 __all__ = ["MAX_FAILING", "add_failing_checks"]
 
@@ -26,7 +28,8 @@ def add_failing_checks(
 ) -> Report:
     """Return the report with the checks that are critical, or are reported and have not recovered.
 
-    Output can hold secrets, so it leaves only a member that `reports_checks`.
+    The reported deployments come first. Output can hold secrets, so it leaves only a member that
+    `reports_checks`.
     """
     if not question.wants_checks:
         return report
@@ -44,13 +47,15 @@ def add_failing_checks(
     failing.sort(key=lambda check: check.definition.id not in keys)
     if len(keys) > MAX_FAILING:  # the newest incident's message has yet to name its checks
         failing.sort(key=lambda check: keys.get(check.definition.id, ""), reverse=True)
-    listed = (
+    deployments = [_deployment(event_of(one), key) for one, key in keys.items() if event_of(one)]
+    described = (
         _described(check, keys.get(check.definition.id, ""), checks)
         for check in failing[:MAX_FAILING]
     )
+    listed = [*deployments, *described][:MAX_FAILING]
     report = report._replace(
         failing_checks=tuple(map(shown, listed)),
-        failing_count=len(failing),
+        failing_count=len(deployments) + len(failing),
         reports_checks=reports_checks,
     )
     if not question.wants_troubles:
@@ -61,6 +66,11 @@ def add_failing_checks(
         warning_count=len(warnings),
         troubles=tuple(one._replace(check=shown(one.check)) for one in reporter.past_troubles()),
     )
+
+
+def _deployment(event: str, key: str) -> FailingCheck:
+    """Only `event` has the name, because readers show the other fields without event rights."""
+    return FailingCheck(PREFIX, "a deployment", key=key, event=event[: MAX_SUBJECT + 1])
 
 
 def _described(check: Check, key: str, present: Checks) -> FailingCheck:

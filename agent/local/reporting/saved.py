@@ -1,4 +1,4 @@
-"""The file that keeps the incident IDs of the reported checks across a restart.
+"""The file that keeps the incident IDs of the reported checks and deployments across a restart.
 
 Without it, each restart of an unhealthy member would close its incident, and open another.
 """
@@ -8,6 +8,7 @@ import logging
 from typing import NamedTuple
 lazy from pathlib import Path
 
+from agent.local.reporting.deployments import event_of
 from agent.local.reporting.troubles import Trouble, Troubles
 from agent.logs.lines import Value
 from agent.model.fail_tag import is_key
@@ -54,7 +55,7 @@ def _path_of(config: AgentConfig) -> Path | None:
 
 
 def has_outdated_file(config: AgentConfig) -> bool:
-    """Whether an agent starts without the setting, which closes the incidents in its file. Blocks.
+    """Whether an agent starts without the setting, which closes the incidents of its checks. Blocks.
 
     Left in place, the file would mark the member as unhealthy whenever the setting returns.
     """
@@ -83,7 +84,7 @@ def restore(config: AgentConfig) -> Restored:
     """Return the reported troubles of the last start. An unusable file gives a warning. Blocks."""
     troubles = Troubles()
     path = _path_of(config)
-    if not config.report_checks or path is None:
+    if path is None:
         return Restored(troubles, path)
     try:
         content = _read(path)
@@ -99,8 +100,9 @@ def restore(config: AgentConfig) -> Restored:
         )
         return Restored(troubles, path)
     for saved in content.keys if content.node == config.node_name else ():
-        troubles.by_check |= {one: Trouble(saved.key, is_restored=True) for one in saved.checks}
-        if saved.is_incomplete:
+        kept = [one for one in saved.checks if config.report_checks or event_of(one)]
+        troubles.by_check |= {one: Trouble(saved.key, is_restored=True) for one in kept}
+        if kept and (saved.is_incomplete or len(kept) < len(saved.checks)):
             troubles.incomplete.add(saved.key)
     return Restored(troubles, path)
 

@@ -11,6 +11,9 @@ stays until its incident has opened. Otherwise the failure itself would remove i
 
 After a failure that is still below ``failures_before_critical``, the time counts as neither
 critical nor good.
+
+A failed deployment is followed like a check, but without any delay: its result changes only with
+another run. See `agent.local.reporting.deployments`.
 """
 
 from dataclasses import dataclass, field
@@ -35,6 +38,8 @@ class Reading(Enum):
     GOOD = auto()  # passing, or only a warning
     UNSURE = auto()  # its last run failed, but too few have to make it critical
     REAPED = auto()  # its service was deregistered for being critical
+    FAILED = auto()  # a deployment; it counts as critical for longer than any delay
+    REPAIRED = auto()  # a deployment; it counts as good for longer than any delay
 
 
 @dataclass(slots=True)
@@ -76,8 +81,12 @@ class Trouble:
     def read(self, reading: Reading) -> None:
         """Take the present reading."""
         self.reading = reading
-        if reading in {Reading.CRITICAL, Reading.EXCUSED}:
+        if reading in {Reading.CRITICAL, Reading.EXCUSED, Reading.FAILED}:
             self.good_for = 0.0
+        if reading is Reading.FAILED:
+            self.critical_for = inf
+        if reading is Reading.REPAIRED:
+            self.good_for = inf
         if reading is Reading.EXCUSED:  # its result may lag behind the end of the maintenance
             self.critical_for = 0.0
 
@@ -114,7 +123,7 @@ class Troubles:
             elif trouble.critical_for >= delay:
                 trouble.is_restored = False
         for check_id, reading in readings.items():
-            if reading is Reading.CRITICAL or check_id in self.by_check:
+            if reading in {Reading.CRITICAL, Reading.FAILED} or check_id in self.by_check:
                 self.by_check.setdefault(check_id, Trouble()).read(reading)
         remaining = self.keys()
         recovered = [key for key in before if key not in remaining and key not in self.incomplete]

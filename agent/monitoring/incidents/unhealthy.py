@@ -115,7 +115,9 @@ def _names_under(key: str, report: Report) -> tuple[str, ...]:
     """Name the checks of one incident. Those of a service follow it, as in "shop (http, queue)"."""
     subjects: dict[str, set[str]] = {}
     for check in report.failing_checks or ():
-        if check.key == key:
+        if check.key == key and check.event:
+            subjects[f"the handler of {check.event}"] = set()
+        elif check.key == key:
             within = subjects.setdefault(check.service or check.name or check.id, set())
             if name := _name_within_service(check):
                 within.add(name)

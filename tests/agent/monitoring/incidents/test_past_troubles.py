@@ -260,7 +260,7 @@ def test_a_maintenance_that_outlasts_its_hold_is_named_also_after_a_restart(play
         await asyncio.sleep(130)
         for _ in range(2):
             found = await explained(fleet, at="b")
-            assert "its -for ran out 1 minute ago. It reports no check" in found["Notes"][-1]
+            assert found["Notes"][-1].endswith("its -for ran out 1 minute ago.")
             assert "run `gossip maint -disable` on a." in found["Next"]
             await fleet.stop("a")
             await fleet.start("a")

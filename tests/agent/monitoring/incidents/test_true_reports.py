@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import logging
 from functools import partial
 from unittest.mock import patch
 
@@ -159,22 +158,53 @@ def test_a_reaped_service_is_reported_and_then_closed(play, phase):
     play(story, names="ab")
 
 
-def test_a_service_that_is_reaped_within_the_delay_gets_a_warning_and_no_message(play, caplog):
-    async def story(pool, fleet):
-        logging.getLogger("agent.local.state").addHandler(caplog.handler)
-        fleet.own_settings["a"]["report_checks"] = 120
-        await fleet.reload("a")
-        for _ in range(2):
-            await pool.put("a", "service/register", service_with(TTL="1h", Status="passing"))
-        await pool.fail("a", check="service:orders")
-        assert await pool.told(200) == []
+async def register_instances(pool, fleet, *ids):
+    """Each is deregistered long before the delay is over. Its second check always passes."""
+    fleet.own_settings["a"]["report_checks"] = 300
+    await fleet.reload("a")
+    for ident in ids:
+        check = {"TTL": "1h", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}
+        checks = [check | {"CheckID": ident}, check | {"CheckID": f"{ident}-disk"}]
+        await pool.put("a", "service/register", {"Name": "orders", "ID": ident, "Checks": checks})
 
-    try:
-        play(story, names="a")
-    finally:
-        logging.getLogger("agent.local.state").removeHandler(caplog.handler)
-    (warning,) = (line for line in caplog.messages if "may never be reported" in line)
-    assert "id=orders deregister_critical_service_after=1m0s report_checks=2m0s" in warning
+
+@pytest.mark.parametrize("ids", [["one"], ["one", "two"]])
+def test_a_service_that_is_reaped_within_the_delay_is_reported(play, ids):
+    async def story(pool, fleet):
+        await register_instances(pool, fleet, *ids)
+        await pool.put("a", "service/register", {"Name": "another"})
+        for ident in ids:
+            await pool.fail("a", check=ident)
+        assert await pool.told(200) == ["open a", "removed a"]
+        assert "Failing: orders" in pool.last[0].text
+
+    play(story, names="a")
+
+
+@pytest.mark.parametrize("has_checks", [True, False])
+def test_an_old_instance_that_is_reaped_beside_its_successor_is_not_reported(play, has_checks):
+    async def story(pool, fleet):
+        await register_instances(pool, fleet, "old", "new")
+        if not has_checks:
+            await pool.put("a", "check/deregister/new")
+            await pool.put("a", "check/deregister/new-disk")
+        await pool.fail("a", check="old")
+        assert await pool.told(400) == []
+        assert await status_of(fleet, "old") is None
+
+    play(story, names="a")
+
+
+def test_a_service_that_is_reaped_during_maintenance_is_not_reported(play):
+    async def story(pool, fleet):
+        await register_instances(pool, fleet, "one")
+        await pool.fail("a", check="one")
+        await asyncio.sleep(20)
+        await pool.put("a", "maintenance?enable=true")
+        assert await pool.told(200) == []
+        assert await status_of(fleet, "one") is None
+
+    play(story, names="a")
 
 
 def test_a_daily_check_runs_early_with_a_backoff_until_it_has_passed(play):

@@ -132,6 +132,13 @@ async def test_the_filter_finds_what_rows_show_and_a_narrow_page_leads_to_the_ta
         for word, name in (("leader", "boss"), ("flapping", "web-1"), ("canary", "bird")):
             await page.fill("#filter", word)
             await expect(page.locator("#rows button")).to_have_text([name])
+        for words, name in (("tags:canary", "bird"), ("this agent", "web-0")):
+            await page.fill("#filter", words)
+            await expect(page.locator("#rows button")).to_have_text([name])
+        await page.fill("#filter", "zone:a")
+        await shows(page, "#table-note", "A word can choose a column, as in status:failed")
+        await page.fill("#filter", "")
+        await shows(page, "#table-hint", "address")
         await expect(page.locator("#table-hint")).to_be_visible()
         await expect(page.get_by_role("list", name="What changed")).to_be_visible()
         await activate(page, button("bird"))

@@ -3,7 +3,7 @@
 // The map is hidden from screen readers, which get a list instead.
 
 import { $, MARKS, fill, html, status, svg } from "./dom.js";
-import { compare, milliseconds, number, secondsSince, short, some } from "./format.js";
+import { HOST_LIMIT, compare, milliseconds, number, secondsSince, short, some } from "./format.js";
 import { boxes, project, within } from "./layout.js";
 import { isTroubled, isUnreachable, ownTags, roundTrip, state, statusOf } from "./state.js";
 
@@ -113,14 +113,15 @@ function drawArrow([from, to]) {
 }
 
 /** Name the dots in order. Skip a name that would cover an earlier one, or this agent's ring. */
-function drawLabels(dots) {
+function drawLabels(dots, width) {
   const labels = [];
   const ring = dots.find(({ row }) => isSelf(row));
   for (const dot of dots) {
-    const text = fitted(dot.row.Name, dot.room ?? Infinity, 14);
+    const hasOwnCell = dot.box && state.members.size <= FEW;
+    const text = fitted(dot.row.Name, dot.room ?? Infinity, hasOwnCell ? HOST_LIMIT : 14);
     const half = (LETTER * text.length) / 2;
-    const { box } = dot;
-    const x = box ? Math.min(Math.max(dot.x, box.x + half + 4), box.x + box.w - half - 4) : dot.x;
+    const box = dot.box ?? { x: 0, w: width };
+    const x = Math.min(Math.max(dot.x, box.x + half + 4), box.x + box.w - half - 4);
     const y = dot.y + dot.r + (dot === ring ? 14 : 11);
     const covers = (other, across, down) =>
       Math.abs(other.x - x) < half + across && Math.abs(other.y - y) < down;
@@ -170,7 +171,7 @@ export function renderMap() {
   for (const dot of stressed) dot.r = 10;
   const self = dots.filter(({ row }) => isSelf(row));
   const frontToBack = [...new Set([...troubled, ...self, ...dots])];
-  const labels = drawLabels(dots.length <= FEW ? frontToBack : [...stressed, ...self]);
+  const labels = drawLabels(dots.length <= FEW ? frontToBack : [...stressed, ...self], width);
   const shapes = frontToBack.toReversed().map(drawDot);
   fill($("drawing"), backdrop, shapes, arrows.map(drawArrow), labels);
 

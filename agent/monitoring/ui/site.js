@@ -4,7 +4,7 @@
 // A site is an object with the last answer for each list: {at, pause, rows} or {at, pause, problem}.
 // Times are milliseconds of the wall clock.
 
-import { clock, number, plural, short, some } from "./format.js";
+import { HOST_LIMIT, clock, number, plural, short, some } from "./format.js";
 
 export const SERF = "serfHealth";
 export const OLD = 30_000; // after this, an answer is shown with its time
@@ -70,11 +70,12 @@ function troubles(critical, passing) {
   const failed = nodesOf(critical);
   const resting = otherChecks(critical).filter(isMaintenance);
   const broken = otherChecks(critical).filter((check) => !isMaintenance(check));
-  const where = (checks) => some([...new Set(checks.map(({ Node }) => Node))]);
+  const named = (names) => some(names, 3, HOST_LIMIT);
+  const where = (checks) => named([...new Set(checks.map(({ Node }) => Node))]);
   const total = plural(failed.length + nodesOf(passing).length, "node");
   const count = passing?.rows ? `${number(failed.length)} of ${total}` : total;
   return [
-    failed.length > 0 && ["failed", `${count} failed: ${some(failed)}`],
+    failed.length > 0 && ["failed", `${count} failed: ${named(failed)}`],
     broken.length > 0 && ["failed", `${plural(broken.length, "critical check")} on ${where(broken)}`],
     resting.length > 0 && ["leaving", `maintenance on ${where(resting)}`],
   ].filter(Boolean);

@@ -1,14 +1,15 @@
 // The member table, with its filter and order.
 
 import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
-import { absenceNote, address, age, compare, milliseconds, number, plural, short } from "./format.js";
+import { HOST_LIMIT, absenceNote, address, age, compare, milliseconds, number, plural, short } from "./format.js";
 import {
   STATUSES, absences, flapCounts, isTroubled, ownTags, roleOf, roundTrip, setView, state, statusOf,
   version, view,
 } from "./state.js";
 
-const NAME_LIMIT = 64; // characters, as in a host name; the cell wraps
 const ROW_LIMIT = 2000; // troubled members are shown beyond it
+const OWN = "this agent";
+const FILTER_HINT = " Every word must match. A word can choose a column, as in status:failed or tag:zone=a.";
 
 const tags = (row) => ownTags(row).map((pair) => pair.join("="));
 const path = (row) => (row.Name === state.overview.Node ? "" : (row.Path ?? ""));
@@ -35,11 +36,13 @@ const COLUMNS = { // `text` is what the filter searches; `rank` replaces it for 
 /** The words that a row shows beside the name. */
 function labels(row, flaps) {
   const absence = absences().get(row.Name);
-  return [roleOf(row), flaps.has(row.Name) ? "flapping" : "", absence ? absenceNote(absence)[1] : ""];
+  const isOwn = row.Name === state.overview.Node;
+  const words = [roleOf(row), isOwn && OWN, flaps.has(row.Name) && "flapping", absence && absenceNote(absence)[1]];
+  return words.filter(Boolean);
 }
 
 function matches(row, term, flaps) {
-  const [, key, value] = term.match(/^(\w+):(.*)/) ?? [];
+  const [, key, value] = term.replace(/^tags:/, "tag:").match(/^(\w+):(.*)/) ?? [];
   const contains = (column, text) => column.text?.(row).toLowerCase().includes(text);
   if (COLUMNS[key]?.text) return contains(COLUMNS[key], value);
   if (Object.values(COLUMNS).some((column) => contains(column, term))) return true;
@@ -64,9 +67,9 @@ function buildRow([row, word, role, since, rtt, flaps, absence]) {
   const cells = [
     status(word),
     [
-      memberButton(row.Name, NAME_LIMIT),
+      memberButton(row.Name, HOST_LIMIT),
       role && html("span", { class: "role" }, role),
-      row.Name === state.overview.Node && muted("this agent"),
+      row.Name === state.overview.Node && muted(OWN),
       flaps && html("span", { class: "suspect toned note" }, `flapping ${flaps}×`),
       note && html("span", { class: `${tone} toned note` }, note),
     ].filter(Boolean).flatMap((part) => [part, " "]),
@@ -123,6 +126,7 @@ export function renderTable() {
     $("table-note"),
     shown.length < all.length && `${number(shown.length)} of ${plural(all.length, "member")}.`,
     shown.length < found.length && " The filter searches all of them.",
+    all.length > 0 && !found.length && FILTER_HINT,
     !all.length && "This token may not read any member.",
   );
 }

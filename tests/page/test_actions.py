@@ -169,3 +169,33 @@ async def test_the_member_list_has_the_focus_after_a_removal(page):
         await enter(page, "#confirm-name", "web")
         await counts(page, '#rows [value="web"], dialog[open]', 0)
         await expect(page.locator("#members")).to_be_focused()
+
+
+async def test_the_panel_keeps_the_focus_after_a_refused_removal_and_back_closes_both(page):
+    async with invented("web") as (agent, others):
+        others.fail("web")
+        await page.goto(url_of(agent))
+        await activate(page, '#rows [value="web"]')
+        await activate(page, "#forget")
+        others.join("web")
+        await enter(page, "#confirm-name", "web")
+        await shows(page, "#confirm-error", "It has returned")
+        await expect(page.locator("#forget")).to_be_hidden()
+        await page.keyboard.press("Escape")
+        await expect(page.locator("#close-member")).to_be_focused()
+
+        others.fail("web")
+        await activate(page, "#forget")
+        await page.go_back()
+        await counts(page, "dialog[open]", 0)
+        await expect(page.locator('#rows [value="web"]')).to_be_focused()
+
+
+async def test_the_member_list_has_the_focus_after_a_filtered_row_has_gone(page):
+    async with invented("web") as (agent, others):
+        others.fail("web")
+        await page.goto(f"{url_of(agent)}?find=status:failed")
+        await page.focus('#rows [value="web"]')
+        others.join("web")
+        await counts(page, "#rows tr", 0)
+        await expect(page.locator("#members")).to_be_focused()

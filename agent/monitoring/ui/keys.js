@@ -35,7 +35,7 @@ const IN_FILTER = { ArrowDown: down, Enter: down };
 function keysAt(target) {
   if (!hasData() || !$("shortcuts").checked || document.querySelector("dialog[open]")) return {};
   if (target === $("filter")) return IN_FILTER;
-  if (target.matches("input, select")) return {};
+  if (target.matches("input, select, textarea")) return {};
   return target.closest("#members") ? IN_TABLE : ANYWHERE;
 }
 

@@ -1,11 +1,12 @@
 // The receipts of the events that this tab fired, newest first. runs.js lists members in the same way.
 
 import { $, bdi, fill, html, memberButton, muted, output, status } from "./dom.js";
-import { clock, compare, ending, number, plural, sentence, short } from "./format.js";
+import { clock, compare, ending, inOneLine, number, plural, sentence, short } from "./format.js";
 import { view } from "./state.js";
 
 const KEPT = 10;
 const MAX_WAITING = 3; // browsers allow six connections per host, and the page needs the others
+const CARD_ROOM = 200; // pixels
 const FIRST_SHOWN = 50; // members per state, until the reader asks for all
 
 const STATES = { // the worst first: [tone, explanation]
@@ -31,18 +32,22 @@ const STATES = { // the worst first: [tone, explanation]
 };
 export const toneOfRun = (name) => STATES[name]?.[0] ?? "left"; // a later release may add states
 export const isBad = (name) => ["failed", "suspect"].includes(toneOfRun(name));
+/** A running handler has output only if it cannot be started. */
+export const isStillRunning = ({ State, Stderr }) => State === "running" && !Stderr;
 const counted = (name, count, tone = STATES[name][0]) => status(tone, `${number(count)} ${name}`);
 
 const BAD_STATE = "the event failed or is unconfirmed at some members"; // a `Reason` of the agent
 const LARGE = "Large event: it is not in the list of events, and unsupported members do not get it.";
 const JOINING = " This agent has not joined its pool yet.";
+const REPEATED = "An earlier try had fired it, so it was not fired again.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
+const updates = new WeakMap(); // card -> a function that takes the members' last runs
 
-function member([name, { State, Exit, Stderr, Remark, Newer, Problem, Critical, NotReached, InProgress }]) {
+function member([name, { State, Exit, Stderr, Remark, Newer, Problem, Critical, NotReached, InProgress, IsAhead }]) {
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
   const remark = State === "failed" ? ending(Exit) : Remark || (Newer && `by ${Newer}`);
   const note = (text, style) => html("div", { class: style }, sentence(text));
-  const look = NotReached || InProgress ? "muted" : "problem";
+  const look = NotReached || InProgress || IsAhead ? "muted" : "problem";
   const problem = Problem && Problem !== remark && note(Problem, look);
   const critical = Critical && Critical !== Problem && note(Critical, "problem");
   return html("li", {}, label, remark && muted(` ${remark}`), Stderr && output(Stderr), problem, critical);
@@ -68,21 +73,31 @@ export function group(name, members, note, tone) {
   return html("div", { class: "group" }, title, names, members.length > FIRST_SHOWN && more);
 }
 
-/** The agent's verdict covers all members, including those that the token may not read. */
-function verdict(isComplete, reason, states) {
-  const isHidden = reason === BAD_STATE && !states.some(isBad);
-  const cause = isHidden ? "the cause is at members that this token may not read" : reason;
+/**
+ * The agent's verdict covers all members, including those that the token may not read.
+ * `lateAt` is the time of the receipts, if the wait has ended before some handlers did.
+ */
+function verdict({ Complete, Reason, Members }, states, lateAt) {
+  const faults = Object.values(Members).filter((one) => isBad(one.State) && !isStillRunning(one));
+  if (lateAt && Reason === BAD_STATE && !faults.length) {
+    if (!states.includes("running")) return [status("alive", "Ended."), " These handlers succeeded after the wait."];
+    return [status("leaving", `Still running at ${clock(lateAt)}.`), ' The wait has ended. See "Last runs" below.'];
+  }
+  const isHidden = Reason === BAD_STATE && !states.some(isBad);
+  const cause = isHidden ? "the cause is at members that this token may not read" : Reason;
   return [
-    isComplete ? status("alive", "Complete.") : status("failed", "Incomplete."),
+    Complete ? status("alive", "Complete.") : status("failed", "Incomplete."),
     cause && ` ${sentence(cause)}`,
     !isHidden && !states.length && " This token may not read any member.",
+    lateAt && states.includes("running") && ` The states are from ${clock(lateAt)}.`,
   ];
 }
 
-function result({ Complete, Reason, Members }) {
+function result(receipts, lateAt) {
+  const { Members } = receipts;
   const groups = new Map(byState(Object.entries(Members)));
   const states = [...groups.keys()];
-  const title = html("p", {}, verdict(Complete, Reason, states));
+  const title = html("p", {}, verdict(receipts, states, lateAt));
   const counts = Object.fromEntries(states.map((name) => [name, groups.get(name).length]));
   const isLong = Object.keys(Members).length > FIRST_SHOWN;
   return [title, isLong && tally("In all:", counts), ...states.map((name) => group(name, groups.get(name)))];
@@ -119,7 +134,7 @@ export function tally(label, counts, tones = {}) {
 /** Add the card of an event that is being sent. */
 export function addCard({ name, payload, isLarge }) {
   const time = html("time", {}, clock(Date.now()));
-  const start = muted(bdi(short(payload.slice(0, 100))));
+  const start = muted(bdi(short(inOneLine(payload.slice(0, 100)))));
   const body = html("div", {}, status("suspect", "Sent."), " The agent has not answered yet.");
   const title = html("p", {}, time, " ", html("b", {}, bdi(name)), " ", start);
   const card = html("li", {}, title, isLarge && html("p", {}, muted(LARGE)), body);
@@ -129,12 +144,59 @@ export function addCard({ name, payload, isLarge }) {
   return card;
 }
 
-export function showFailure(card, error, mayHaveFired) {
-  const outcome = mayHaveFired ? status("suspect", "It may have been fired.") : status("failed", "Not fired.");
-  fill(card.lastChild, outcome, " ", error.status ? short(error.message, 200) : "The agent did not answer.");
+/** On a narrow page, the form leaves no room for a new card, which has yet to grow. */
+export function revealCard(card) {
+  const { top } = card.getBoundingClientRect();
+  const lacking = Math.min(top + CARD_ROOM - innerHeight, top);
+  if (lacking > 0) scrollBy(0, lacking);
 }
 
-/** Show the `lines` of a fired event's answer, which `controller` aborts. */
+export function showRefusal(card, cause) {
+  fill(card.lastChild, status("failed", "Not fired."), " ", cause);
+}
+
+/** Show that the fire with this `id` has no answer. `retry` sends it again. */
+export function showLost(card, id, cause, retry) {
+  const outcome = html("p", {}, status("suspect", "It may have been fired."), " ", cause);
+  const button = html("button", {}, "Try again…");
+  button.onclick = retry;
+  fill(card.lastChild, outcome, button);
+  updates.set(card, (runs) => {
+    if (!Object.values(runs).some(({ ID }) => ID === id)) return;
+    fill(outcome, status("suspect", "Fired, but its answer was lost."), ' See "Last runs" below.');
+    fill(button, "Get the receipts…");
+  });
+}
+
+/** Show the last line of an answer. Handlers that outlast the wait get their states from "Last runs". */
+function showAnswer(card, { ID, Receipts, Selection, Joining, Warning, AlreadyFired }) {
+  const draw = (outcome) => fill(
+    card.lastChild,
+    AlreadyFired && html("p", {}, REPEATED),
+    Selection && selection(Selection),
+    outcome,
+    Warning && html("p", {}, Warning),
+  );
+  if (!Receipts) return draw(["Fired without receipts.", Joining && JOINING]);
+  const late = Object.entries(Receipts.Members).filter(([, { State }]) => State === "running");
+  draw(result(Receipts, late.length > 0 && Date.now()));
+  updates.set(card, (runs) => {
+    const ended = late.filter(([name, { State }]) =>
+      State === "running" && runs[name]?.ID === ID && ["handled", "failed"].includes(runs[name]?.State));
+    for (const [name, receipt] of ended) {
+      const { State, Exit, Stderr } = runs[name];
+      Object.assign(receipt, { State, Exit, Stderr });
+    }
+    if (ended.length) draw(result(Receipts, Date.now()));
+  });
+}
+
+/** Complete the cards with the members' last runs, by their names. */
+export function updateCards(runs) {
+  for (const card of $("receipts").children) updates.get(card)?.(runs);
+}
+
+/** Show the `lines` of a fired event's answer, which `controller` aborts. Return whether all have come. */
 export async function showReceipts(card, lines, controller) {
   const body = card.lastChild;
   let counts = {};
@@ -143,12 +205,12 @@ export async function showReceipts(card, lines, controller) {
   fill(body, tally("Waiting:", counts));
   try {
     for await (const line of lines) {
-      const { Progress, Receipts, Selection, Joining, Warning } = JSON.parse(line);
-      if (!Progress) {
-        const outcome = Receipts ? result(Receipts) : ["Fired without receipts.", Joining && JOINING];
-        return fill(body, Selection && selection(Selection), outcome, Warning && html("p", {}, Warning));
+      const answer = JSON.parse(line);
+      if (!answer.Progress) {
+        showAnswer(card, answer);
+        return true;
       }
-      counts = Progress;
+      counts = answer.Progress;
       fill(body, tally("Waiting:", counts));
     }
   } catch {
@@ -161,6 +223,7 @@ export async function showReceipts(card, lines, controller) {
     : "The agent stopped answering.";
   const title = html("p", {}, status("suspect", "Fired, but the result is unknown."), " ", cause);
   fill(body, title, Object.keys(counts).length > 0 && tally("Last counts:", counts));
+  return false;
 }
 
 /** Drop all receipts, because they belong to another token. */

@@ -139,7 +139,7 @@ groups:
         expr: max by (job, member) (gossip:unhealthy_members) > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ or $labels.member "A member" }} has reported a critical check, and no recovery yet.'
+          summary: '{{ or $labels.member "A member" }} has reported a critical check or a failed deployment, and no recovery yet.'
           description: Run `gossip top` for the members, then `gossip explain NODE` for the checks.
 
       - alert: GossipAgentIsolated

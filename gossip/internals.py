@@ -250,6 +250,10 @@ class Internals:
         """Whether the previous start left a snapshot, and did not close it."""
         return self._failures.follows_crash
 
+    def peers_at_stop(self) -> set[str]:
+        """Return the peers with which the previous start ended. After a leave, see `former_peers`."""
+        return self._failures.were_alive.union(self._failures.former_peers)
+
     def awaited(self) -> list[str]:
         """Return the peers of the previous start that are neither back nor presumed failed yet."""
         return self._failures.awaited

@@ -9,7 +9,7 @@ lazy from typing import Any
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, MissingRouteError, segment
 from agent.commands.support.last_runs import run_text
-from agent.commands.support.moments import length_of, local_moment
+from agent.commands.support.moments import length_of, length_of_span, local_moment
 from agent.commands.support.requests import heading, known, unknown
 from agent.commands.support.servers import NOT_IN_WAN, is_client
 from agent.commands.support.troubles import trouble_lines
@@ -61,16 +61,26 @@ def _check_member(client: Client, name: str, *, wan: bool) -> None:
     raise CommandError(unknown_here(client, "explain", "member", name, names))
 
 
+def _past_lines(found: dict[str, Any]) -> Iterator[str]:
+    """Yield the entries of the history. Of a group, only this member's times and cause count."""
+    for entry in found["Past"]:
+        own = [one for one in entry.get("Spans", ()) if one["Member"] == found["Member"]]
+        if own and len(entry["Members"]) > 1:
+            cause = f": {own[0]['Cause']}" if own[0]["Cause"] else ""
+            text = f"{entry['Text']}. {found['Member']} ({length_of_span(own[0])}){cause}."
+            yield _line(f"  {local_moment(own[0]['Start'])}  ", text)
+        elif all(entry["Reason"] != change["Text"] for change in found["Changes"]):
+            more = f" ({length_of(entry)}). {entry['Reason']}" if entry["Incident"] else "."
+            yield _line(f"  {local_moment(entry['Start'])}  ", f"{entry['Text']}{more}")
+
+
 def _lines(found: dict[str, Any]) -> Iterator[str]:
     yield _line(
         "",
         f"{found['Member']} is {str(found['State']).upper()} since {local_moment(found['Since'])}, "
         f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
     )
-    for entry in found["Past"]:
-        if all(entry["Reason"] != change["Text"] for change in found["Changes"]):
-            more = f" ({length_of(entry)}). {entry['Reason']}" if entry["Incident"] else "."
-            yield _line(f"  {local_moment(entry['Start'])}  ", f"{entry['Text']}{more}")
+    yield from _past_lines(found)
     if found["Earlier"]:
         yield _line("  ", f"(earlier changes left out: {found['Earlier']})")
     for change in found["Changes"]:

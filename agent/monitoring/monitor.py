@@ -19,11 +19,13 @@ lazy from agent.monitoring.member_texts import MemberTexts
 lazy from agent.monitoring.metrics.reporter import Reporter
 lazy from agent.monitoring.notifications.notifier import Notifier
 lazy from agent.monitoring.survey import Survey
+lazy from agent.pools.pool import Pool
 lazy from agent.tls.contexts import expiry_remarks
 lazy from agent.tls.etcd import EtcdCertificates
 lazy from agent.watches.consumers.consumer import Consumer
 lazy from agent.watches.watcher import Watches
 lazy from gossip.handlers.holdup import Holdup
+lazy from gossip.swim.evidence import Change
 
 __all__ = ["Monitor"]
 
@@ -122,6 +124,14 @@ class Monitor:
             return []
         self.incidents.refresh()  # one may just have ended
         return self.incidents.current()
+
+    def evidence_of(self, pool: Pool, name: str) -> Change | None:
+        """See `Tracker.evidence_of`."""
+        return self.incidents.evidence_of(pool, name)
+
+    def history_version(self) -> int:
+        """See `Ledger.version`."""
+        return self.incidents.ledger.version
 
     def maintenance_reasons(self) -> Mapping[str, str]:
         """See `ServerMaintenance.reasons`."""

@@ -1,5 +1,7 @@
 """Finds the change with which a member's state began. A refuted suspicion begins nothing."""
 
+from math import inf
+
 from gossip.swim.evidence import State
 from gossip.swim.journal import JOURNAL_SIZE
 lazy from gossip.aio import Cluster
@@ -8,6 +10,10 @@ lazy from gossip.swim.evidence import Change
 __all__ = ["Beginnings", "is_refutation"]
 
 _RUNNING = frozenset({State.ALIVE, State.SUSPECT})
+FIRST_CONTACT = 3.0
+"""Seconds after the first other member appears, in which the rest of its pool does too."""
+REUNION = 60.0
+"""The same for the peers of the previous start. After a power cut, they boot at different times."""
 
 
 def is_refutation(change: Change) -> bool:
@@ -23,12 +29,24 @@ class Beginnings:
         self._read = 0
         self._by_member: dict[str, Change] = {}  # one per listed member
         self._by_refutation: dict[int, Change] = {}  # by its number, oldest first
+        self._met_at = inf  # when the first other member appeared
+        self._former_peers: set[str] = set()
 
     def of(self, change: Change) -> Change:
         """Return the change with which the state `change.after` began."""
         if not is_refutation(change):
             return change
         return self._by_refutation.get(change.number) or self._by_member.get(change.member, change)
+
+    def is_first_sight(self, change: Change) -> bool:
+        """Tell whether a member appeared because this agent met the pool. It may have run for long."""
+        if change.before is not State.NONE or not self._is_other_running(change):
+            return False
+        patience = REUNION if change.member in self._former_peers else FIRST_CONTACT
+        return change.at <= self._met_at + patience
+
+    def _is_other_running(self, change: Change) -> bool:
+        return change.after in _RUNNING and change.member != self._cluster.config.name
 
     def update(self) -> None:
         """Read the new changes."""
@@ -37,12 +55,16 @@ class Beginnings:
             return
         changes = self._cluster.changes(self._read)
         self._read += unread
+        if self._met_at == inf:  # the names that a leave has kept are dropped at the next join
+            self._former_peers |= self._cluster.internals.peers_at_stop()
         if len(changes) < unread:  # a burst has overrun the ring
             self._by_member = {
                 name: last if _begins(last) else self._by_member.get(name, last)
                 for name, last in self._cluster.last_changes().items()
             }
         for change in changes:
+            if self._met_at == inf and self._is_other_running(change):
+                self._met_at = change.at
             if change.after is State.FORGOTTEN:
                 self._by_member.pop(change.member, None)
             elif _begins(change):

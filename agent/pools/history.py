@@ -70,6 +70,11 @@ class History:
         self._beginnings.update()
         return self._beginnings.of(change)
 
+    def is_first_sight(self, change: Change) -> bool:
+        """See `Beginnings.is_first_sight`."""
+        self._beginnings.update()
+        return self._beginnings.is_first_sight(change)
+
     def census(self, shows: Callable[[str], bool] | None = None, rights: Hashable = None) -> Census:
         """Return the members by state. Readers with equal `rights` share it until the next change."""
         key = rights if shows else None
@@ -186,6 +191,7 @@ class History:
             "Index": self._base + change.number,
             "Time": moment,
             "Since": moment if beginning is change else self.time_of(beginning),
+            "FirstSight": self._beginnings.is_first_sight(beginning),
             "Member": change.member,
             "Before": change.before.value,
             "After": change.after.value,

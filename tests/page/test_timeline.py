@@ -227,3 +227,110 @@ async def test_a_young_history_fills_the_chart_and_does_not_move_the_page(page, 
         assert await place(page, ".missing") == pytest.approx([0.75, 1], abs=0.02)
         await page.click('#ranges [value="day"]')
         await shows(page, "#timeline-summary", "3 incidents seen in the last day")
+
+
+def span(member, start, seconds, cause):
+    return {"Member": member, "Start": ago(start), "End": ago(start - seconds), "Cause": cause}
+
+
+def record_group(pool):
+    """Four members that were down for six minutes each, ten minutes apart."""
+    causes = "its process ended", "it hung", "<b>it</b> lost power", "its process ended"
+    spans = [span(f"web-{n}", 3600 - 600 * n, 360, causes[n - 1]) for n in range(1, 5)]
+    names = [one["Member"] for one in spans]
+    pool.record("failed", names, 3000, 2160, "four failed", Reason="Separate ones.", Spans=spans)
+
+
+@pytest.mark.parametrize("width", [390, 1280])
+async def test_each_member_of_a_group_has_its_own_bar_and_the_opened_entry_is_whole(page, width):
+    async with staged(5) as pool:
+        record_group(pool)
+        await page.set_viewport_size({"width": width, "height": 800})
+        await page.goto(f"{pool.url}?range=hour")
+        await lanes_are(page, "web-1", "web-2", "web-3", "web-4")
+        bar = ".failed:has-text('web-2: it hung')"
+        assert await place(page, bar) == pytest.approx([1 / 3, 1 / 3 + 0.1], abs=0.02)
+
+        await page.click(f"#lanes {bar}")
+        await shows(page, "#incidents p", ["Separate", "web-2: it hung", "<b>it</b> lost power"])
+        await shows(page, "#incidents p:has-text('web-2')", "(6 min)")
+        for box in ("#timeline-body", "#incidents"):
+            hidden = await page.locator(box).evaluate("box => box.scrollHeight - box.clientHeight")
+            assert hidden <= 1
+
+
+async def test_a_failed_request_keeps_the_timeline_and_says_that_it_is_old(page):
+    async with staged(2) as pool:
+        pool.record("failed", ["web-1"], 60, 5, "web-1 ended")
+        await page.goto(pool.url)
+        await shows(page, "#incidents", "web-1 ended")
+        await page.route("**/agent/history*", lambda route: route.abort())
+        pool.change("web-1", "suspect")
+        await shows(page, "#timeline-note", "Cannot load the history")
+        await expect(page.locator("#incidents")).to_be_visible()
+        await shows(page, "#timeline.outdated #lanes .last", "then")
+
+        await page.unroute("**/agent/history*")
+        await shows(page, "#lanes .last", "now")
+        pool.history_status = 403
+        pool.change("web-1", "alive")
+        await shows(page, "#timeline-summary", "refused to show")
+        await counts(page, "#incidents li", 0)
+
+
+async def test_a_client_without_the_servers_incidents_says_so(page):
+    async with staged(1) as pool:
+        answer = pool.history("24h") | {"Warning": "Incidents of other datacenters may be missing"}
+        await page.route("**/agent/history*", lambda route: route.fulfill(json=answer))
+        await page.goto(pool.url)
+        await shows(page, "#timeline-summary", "incomplete")
+        await shows(page, "#timeline-note", "other datacenters may be missing")
+
+
+async def test_the_wan_view_follows_incidents_that_its_stream_does_not_carry(page):
+    async with staged(2) as pool:
+        await page.add_init_script(HELD_TIMERS)
+        await page.goto(f"{pool.url}?wan=1")
+        await shows(page, "#timeline-summary", "No incident")
+        while await page.evaluate("hurry()"):
+            pass
+        pool.record("failed", ["web-1"], 5, None, "web-1 ended")
+        pool.send("overview", pool.overview | {"HistoryVersion": 1, "Headline": "Still well"})
+        await shows(page, "h1", "Still well")
+        assert await page.evaluate("hurry()")
+        await shows(page, "#incidents", "web-1 ended")
+
+
+async def test_a_restart_of_the_agent_shows_no_joins_and_a_panel_keeps_the_past(page):
+    async with staged(5) as pool:
+        record_group(pool)
+        pool.rows["web-2"]["Change"] |= {"FirstSight": True, "Since": ago(150)}
+        answer = {"Notes": [], "Past": pool.entries}
+        await page.route("**/explain*", lambda route: route.fulfill(json=answer))
+        await page.goto(f"{pool.url}?member=web-2")
+        await shows(page, "#history li", ["web-2 is alive", "web-2: it hung"])
+        await shows(page, "#history li:has(.failed)", "(6 min)")
+        await shows(page, "#feed li:has-text('web-2')", "first seen since this agent started")
+        await shows(page, "#feed li:has-text('web-3')", "joined")
+        await shows(page, "#feed li:has-text('web-0')", "started")
+        await shows(page, "#rows tr:has-text('web-2')", "≥ 2 min")
+
+
+async def test_a_panel_asks_again_while_its_member_is_not_ready(page):
+    answers = [{"Known": True, "Reports": True}, {"Known": False, "Problem": "it is not ready yet"}]
+
+    async def explain(route):
+        await route.fulfill(
+            json={"Notes": [], "Checks": answers[-1] | {"Notes": [], "Failing": []}}
+        )
+
+    async with staged(2) as pool:
+        await page.clock.install()
+        await page.route("**/explain*", explain)
+        await page.goto(f"{pool.url}?member=web-1")
+        await shows(page, "#member-checks", "not ready yet")
+        answers.pop()
+        for _ in range(4):  # a longer step would look like a silent stream
+            await page.clock.run_for(3000)
+            pool.send("overview", pool.overview)
+        await shows(page, "#member-checks", "It lists no failing check")

@@ -4,7 +4,7 @@ lazy from collections.abc import Mapping
 lazy from datetime import datetime, timedelta
 lazy from typing import Any
 
-__all__ = ["absence_notes", "length_of", "local_moment", "spoken_moment"]
+__all__ = ["absence_notes", "length_of", "length_of_span", "local_moment", "spoken_moment"]
 
 
 def local_moment(stamp: object) -> str:
@@ -35,6 +35,11 @@ def absence_notes(overview: Mapping[str, Any]) -> dict[str, str]:
         words = "missing, was due" if one["Late"] else "expected back by"
         notes[one["Name"]] = f"{words} {spoken_moment(one['Due'])}"
     return notes
+
+
+def length_of_span(span: Mapping[str, object]) -> str:
+    """Like `length_of`, for one member's part in an incident."""
+    return length_of(span) if span["EndSeen"] else f"at most {length_of(span)}"
 
 
 def length_of(entry: Mapping[str, object]) -> str:

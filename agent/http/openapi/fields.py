@@ -105,12 +105,24 @@ MEANINGS: dict[str, dict[str, str]] = {
     "EventCount": {
         "Tokens": "The names of the `http_tokens` that fired these events at this agent.",
     },
-    "HistoryEntry": {"End": "Null while it lasts."},
+    "HistoryEntry": {
+        "End": "Null while it lasts. A group lasts from its first start to its last end.",
+        "Spans": "Each member's own part in an incident. Other entries have none.",
+    },
+    "MemberSpan": {
+        "End": "Null while it lasts for this member.",
+        "EndSeen": "False if it was over by `End` but may have ended earlier, for example while "
+        "this agent was not running.",
+        "Cause": "Why the member failed, in a few words. Empty for other kinds than `failed`, "
+        "and if it was not stored.",
+    },
     "Change": {
         "Index": "Grows by one per change, and across restarts.",
         "Time": "In UTC. For an old failure, the time of the failure.",
         "Since": "When the state `After` began. This is `Time`, except that a refutation keeps "
         "the time at which the member became alive.",
+        "FirstSight": "True if `Since` is only when this agent met the pool, as after its own "
+        "restart. The member may have been alive for longer.",
         "Before": "`none`, `alive`, `suspect`, `leaving`, `left`, `failed` or `forgotten`.",
         "After": "The same values. Both are `alive` when the agent refuted an accusation of "
         "itself. An old failure goes from `none` to `failed`.",

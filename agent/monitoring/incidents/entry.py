@@ -93,6 +93,9 @@ class Entry:
         port: for a datacenter that is unreachable rather than lost, the port that took no requests.
         event: with `event_id`, the event that the datacenter `subject` has skipped.
         cause: why it has skipped that event.
+        ends: when the incident ended for each member, if it has several. Release 0.9.9 kept none.
+        unseen_ends: the members for which it may have ended earlier, as in `is_end_unseen`.
+        causes: why the members failed for which there is no room in `evidence`.
     """
 
     id: str
@@ -124,6 +127,9 @@ class Entry:
     event: str = ""
     event_id: str = ""
     cause: str = ""
+    ends: dict[str, float] = field(default_factory=dict)
+    unseen_ends: list[str] = field(default_factory=list)
+    causes: dict[str, str] = field(default_factory=dict)
 
     @property
     def is_lockout(self) -> bool:

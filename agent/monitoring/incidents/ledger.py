@@ -49,6 +49,7 @@ class Ledger:
         entries: by their number, in the order in which they were first recorded.
         marks: by name and minute, oldest first.
         has_past: the file told of an earlier start.
+        version: grows whenever an entry is added or changed.
     """
 
     def __init__(self, path: Path | None, machine: Machine) -> None:
@@ -56,6 +57,7 @@ class Ledger:
         self.marks: dict[tuple[str, float], Mark] = {}
         self.horizon = Horizon(now := machine.wall(), Gap.NEW, now)
         self.has_past = False
+        self.version = 0
         self._path, self._machine = path, machine
         self._worker: Worker | None = None
         self._lines: dict[int, bytes] = {}
@@ -71,6 +73,7 @@ class Ledger:
 
     def put(self, entry: Entry) -> None:
         """Add an entry, or note that it has changed."""
+        self.version += 1
         if not entry.number:
             entry.number = self._number = self._number + 1
         self.entries[entry.number] = self._unsaved[entry.number] = entry
@@ -108,6 +111,7 @@ class Ledger:
             if entry.end is None and entry.kind is not Kind.NOT_SEEN:
                 entry.start += step
                 entry.members = {name: round(at + step, 3) for name, at in entry.members.items()}
+                entry.ends = {name: round(at + step, 3) for name, at in entry.ends.items()}
                 self.put(entry)
 
     def expire(self) -> None:

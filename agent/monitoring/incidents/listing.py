@@ -9,6 +9,7 @@ from agent.monitoring.incidents.entry import Entry, identify
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.rendering import has_member, narrowed
 from agent.monitoring.incidents.routine import NEAR
+from agent.monitoring.incidents.spans import spans_of
 from agent.monitoring.incidents.wording import describe
 from gossip.stories import HIDDEN
 lazy from agent.monitoring.incidents.incident import Incident
@@ -50,8 +51,10 @@ async def listed(
             await asyncio.sleep(0)
     own = tracker.own if shows is None or shows(tracker.own) else HIDDEN
     incidents = []
-    for entry in _rolled_up(sorted(filter(only, entries), key=lambda one: one.start)):
-        incidents.append(describe(entry, own, tracker.now()))
+    for run in _runs(sorted(filter(only, entries), key=lambda one: one.start)):
+        now = tracker.now()
+        spans = tuple(span for entry in run for span in spans_of(entry, now))
+        incidents.append(replace(describe(_joined(run), own, now), spans=spans))
         if len(incidents) % SLICE == 0:
             await asyncio.sleep(0)
     return incidents
@@ -67,8 +70,8 @@ async def past_of(
     return [one for one in found if one.pool == pool.name and one.start < until][-MAX_PAST:]
 
 
-def _rolled_up(entries: list[Entry]) -> list[Entry]:
-    """Join the failures of a rolling restart in which the members did not leave first."""
+def _runs(entries: list[Entry]) -> list[list[Entry]]:
+    """Group the failures of a rolling restart without leaves. Any other entry is a run of its own."""
     runs: list[list[Entry]] = []
     run: list[Entry] = []
     names: set[str] = set()
@@ -84,13 +87,18 @@ def _rolled_up(entries: list[Entry]) -> list[Entry]:
         names.update(entry.members)
     result = []
     for run in runs:
-        if len(run) < MIN_ROLLING:
-            result += run
-        else:
-            members = {name: at for one in run for name, at in one.members.items()}
-            end = max(one.end or 0 for one in run)
-            result.append(replace(run[0], members=members, end=end, count=len(run)))
-    return sorted(result, key=lambda one: one.start)
+        result += [run] if len(run) >= MIN_ROLLING else [[entry] for entry in run]
+    return sorted(result, key=lambda run: run[0].start)
+
+
+def _joined(run: list[Entry]) -> Entry:
+    if len(run) == 1:
+        return run[0]
+    members = {name: at for one in run for name, at in one.members.items()}
+    last = max(run, key=lambda one: one.end or 0)
+    return replace(
+        run[0], members=members, end=last.end, is_end_unseen=last.is_end_unseen, count=len(run)
+    )
 
 
 def _is_restart(entry: Entry) -> bool:

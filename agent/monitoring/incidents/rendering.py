@@ -7,7 +7,7 @@ lazy from collections.abc import Callable
 
 from agent.decode import DecodeError
 from agent.monitoring.incidents.entry import Entry, identify
-from agent.monitoring.incidents.incident import Ending, Incident, Kind
+from agent.monitoring.incidents.incident import Ending, Incident, Kind, Span
 from agent.monitoring.listed_servers import redacted
 from gossip.stories import HIDDEN, redact
 lazy from agent.decode import Body
@@ -32,6 +32,17 @@ def render(incident: Incident) -> dict[str, Any]:
         "Text": incident.text,
         "Reason": incident.reason,
         "Next": incident.next,
+        "Spans": list(map(_render_span, incident.spans)),
+    }
+
+
+def _render_span(span: Span) -> dict[str, Any]:
+    return {
+        "Member": span.member,
+        "Start": timestamp(span.start),
+        "End": None if span.end is None else timestamp(span.end),
+        "EndSeen": span.is_end_seen,
+        "Cause": span.cause,
     }
 
 
@@ -51,9 +62,21 @@ def parse_rendered(body: Body) -> Incident:
             body.text("Next"),
             ending=Ending(ending) if ending else None,
             unreachable=body.texts("Unreachable"),
+            spans=tuple(map(_parse_span, body.objects("Spans"))),
         )
     except ValueError, OverflowError:
         raise DecodeError("an entry of the history is malformed") from None
+
+
+def _parse_span(body: Body) -> Span:
+    end = body.text("End")
+    return Span(
+        body.text("Member"),
+        _unix_time(body.text("Start")),
+        _unix_time(end) if end else None,
+        body.truth("EndSeen"),
+        body.text("Cause"),
+    )
 
 
 def _unix_time(text: str) -> float:
@@ -62,7 +85,7 @@ def _unix_time(text: str) -> float:
 
 def timestamp(at: float) -> str:
     """Return a Unix time in RFC 3339."""
-    moment = datetime.fromtimestamp(at, UTC)
+    moment = datetime.fromtimestamp(round(at, 3), UTC)  # as the times of members are stored
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -80,6 +103,7 @@ def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> 
     if not members and entry.kind not in _LISTED_WITHOUT_MEMBERS:
         return []
     copy = replace(entry, members=members, down=entry.down & members.keys())
+    copy.unseen_ends = _unseen_ends(entry)
     if member and members and not entry.kind.is_incident:
         copy.members = {member: members[member]}
         if len(entry.members) > 1:
@@ -106,6 +130,13 @@ def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> 
         if entry.kind is Kind.PARTITION or (is_partial and entry.kind is not Kind.MISSING):
             copy.count = 0
     return [copy]
+
+
+def _unseen_ends(entry: Entry) -> list[str]:
+    """Add the members that have only the end of their group. The copy may no longer be a group."""
+    if len(entry.members) < 2 or not entry.kind.is_incident:
+        return entry.unseen_ends
+    return [*entry.unseen_ends, *(entry.members.keys() - entry.ends.keys())]
 
 
 def _narrowed_lockout(entry: Entry, shows: Callable[[str], bool] | None) -> list[Entry]:

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.rendering import has_member, narrowed, render, timestamp
+from agent.monitoring.incidents.spans import spans_of
 from agent.monitoring.incidents.wording import describe
 lazy from agent.monitoring.incidents.entry import Entry, Horizon, Mark
 
@@ -48,7 +49,8 @@ def _resumed(entry: Entry) -> Entry:
 
 
 def _try_listing(entry: Entry) -> None:
-    try_reply(render(describe(entry, "", entry.start)))
+    spans = tuple(spans_of(entry, entry.start))
+    try_reply(render(replace(describe(entry, "", entry.start), spans=spans)))
     # The rest concerns a listing for one member.
     if entry.kind is Kind.NOT_SEEN and entry.members:
         raise ValueError("a gap concerns all members")

@@ -63,13 +63,17 @@ def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
     shift = time.time() - time.monotonic()
     content = {
         name: {
-            "Waiting": [(asdict(one.incident), one.since + shift) for one in waiting],
+            "Waiting": [(_incident_data(one.incident), one.since + shift) for one in waiting],
             "Delivered": {key.hex(): at + shift for key, at in delivered.items()},
             "Numbers": {key.hex(): number for key, number in numbers.items()},
         }
         for name, (waiting, delivered, numbers) in outboxes.items()
     }
     write_private(path, json.dumps({"Version": VERSION, "Outboxes": content}).encode())
+
+
+def _incident_data(incident: Incident) -> dict[str, Any]:
+    return {key: value for key, value in asdict(incident).items() if key != "spans"}
 
 
 def _stored(values: Any) -> Stored:

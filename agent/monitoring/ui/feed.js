@@ -20,7 +20,9 @@ const NO_EVENTS = { done: "none yet", failed: "cannot be loaded" };
 // The list lacks large events, those for other members, and those from before the agent's start.
 const ONLY_IN_TIMELINE = { ...NO_EVENTS, done: "none listed; see the timeline" };
 
-function detailOf({ Before, After, Planned, Accusers }) {
+function detailOf({ Before, After, Planned, Accusers, FirstSight, Member }) {
+  if (Before === "none" && Member === state.overview?.Node) return "started";
+  if (Before === "none" && FirstSight) return "first seen since this agent started";
   if (After === "alive") return RETURNS[Before] ?? "is back";
   if (After === "failed" && Planned) return "announced a restart";
   if (After === "leaving" || After === "left") return false; // its accusers belong to the failure

@@ -50,7 +50,10 @@ async function load(own) {
     (error) => ({ error }),
   );
   if (signal.aborted || own !== current) return;
-  state.history = { ...result, range };
+  // What was loaded stays, with the error beside it, unless the agent now refuses to show it.
+  const { history: old } = state;
+  const isKept = result.error && result.error.status !== 403 && old?.entries && old.range === range;
+  state.history = isKept ? { ...old, ...result, until: old.until ?? old.loadedAt } : { ...result, range };
   changed(PATIENCE.detail);
   if (result.error?.status === 403) return; // the next stream or range asks again
   own.rest = Math.min(RESTS * (performance.now() - began), LONGEST_REST);
@@ -58,18 +61,22 @@ async function load(own) {
   schedule(own);
 }
 
+export const timed = (item) => (
+  { ...item, start: Date.parse(item.Start), end: item.End && Date.parse(item.End) }
+);
+
 /** Times become milliseconds on the agent's clock, which is `skew` ahead of the browser's. */
-function parse({ Now, Since, Entries, Events, EventsSince }) {
+function parse({ Now, Since, Entries, Events, EventsSince, Warning }) {
   const entries = Entries.map((entry) => ({
-    ...entry,
+    ...timed(entry),
     key: `${entry.ID} ${entry.Start === Since ? "" : entry.Start}`, // `Since` moves on
-    start: Date.parse(entry.Start),
-    end: entry.End && Date.parse(entry.End),
+    spans: (entry.Spans ?? []).map(timed),
   }));
   const events = Events.map((event) => ({ ...event, time: Date.parse(event.Time) }));
   // The time before the history begins, if the range reaches back that far.
   const prelude = entries.find(({ Start, End, Kind }) => Start === Since && End && Kind === "not seen");
   const known = prelude?.End ?? Since;
   const eventsSince = Date.parse(EventsSince) > Date.parse(known) && EventsSince; // if some are lost
-  return { entries, prelude, events, eventsSince, skew: Date.parse(Now) - Date.now() };
+  const loadedAt = Date.now();
+  return { entries, prelude, events, eventsSince, warning: Warning, loadedAt, skew: Date.parse(Now) - loadedAt };
 }

@@ -43,6 +43,17 @@ function lanesOf(incidents) {
   return [...ranked, { names: rest.flatMap((lane) => lane.names), entries, isRest: true }];
 }
 
+/** The bars of a lane. Each has the times and the cause of one member, and opens its whole entry. */
+function barsOf({ names, entries }) {
+  const inLane = new Set(names);
+  return entries.flatMap((entry) => {
+    if (entry.spans.length < 2) return entry;
+    return entry.spans.filter(({ Member }) => inLane.has(Member)).map(({ Member, Cause, start, end }) => (
+      { ...entry, start, end, Text: Cause ? `${Member}: ${Cause}` : entry.Text }
+    ));
+  });
+}
+
 function buildName({ caption, names, isRest, isMember }) {
   if (caption) return html("li", {}, muted(caption));
   const title = visible(some(names, 20));
@@ -127,9 +138,10 @@ export function drawLanes({ entries, events, before, from, to, selected }) {
   /** An outage covers the lane's line. An unhealthy member still runs, so its bar lies under the line. */
   const bars = (lane, top) => {
     const isUnder = ({ Kind }) => Kind === "unhealthy";
+    const all = barsOf(lane);
     return [
-      ...boxes(lane.entries.filter((entry) => !isUnder(entry)), top + 6, LANE - 12, toneOf),
-      ...boxes(lane.entries.filter(isUnder), top + 17, 7, toneOf),
+      ...boxes(all.filter((bar) => !isUnder(bar)), top + 6, LANE - 12, toneOf),
+      ...boxes(all.filter(isUnder), top + 17, 7, toneOf),
     ];
   };
   const unseen = entries.filter(isUnseen);
@@ -142,7 +154,7 @@ export function drawLanes({ entries, events, before, from, to, selected }) {
     $("lane-shapes"),
     svg("rect", { class: "ground", y: LANE, width, height: height - LANE }),
     axis,
-    svg("text", { class: "last", x: width, y: height + 13 }, state.outage ? "then" : "now"),
+    svg("text", { class: "last", x: width, y: height + 13 }, state.outage || state.history.error ? "then" : "now"),
     lanes.map((_, n) => svg("path", { class: "seen", d: `M0 ${LANE * (n + 1.5)}H${width}` })),
     boxes(unseen, LANE, height - LANE, () => "unseen"),
     unseen.map(span).filter((box) => box.width > 9 * LETTER).map((box) => (

@@ -1,7 +1,7 @@
 // The member table, with its filter and order.
 
 import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
-import { absenceNote, address, age, compare, milliseconds, number, plural, short } from "./format.js";
+import { absenceNote, address, age, compare, milliseconds, number, plural, secondsSince, short } from "./format.js";
 import {
   STATUSES, absences, flapCounts, isTroubled, ownTags, roleOf, roundTrip, setView, state, statusOf,
   version, view,
@@ -14,6 +14,12 @@ const tags = (row) => ownTags(row).map((pair) => pair.join("="));
 const path = (row) => (row.Name === state.overview.Node ? "" : (row.Path ?? ""));
 /** When the status began. The journal knows that of all but "unhealthy". */
 const began = (row) => (statusOf(row) === "unhealthy" ? undefined : row.Change?.Since);
+
+/** A member that this agent found at its own start may have been alive for much longer. */
+function ageOf({ Since, FirstSight }) {
+  if (!FirstSight) return age(Since);
+  return secondsSince(Since) < 60 ? "–" : `≥ ${age(Since)}`;
+}
 
 /** A member that is expected back has left, but must not sink below all live ones. */
 function urgency(row) {
@@ -111,7 +117,7 @@ export function renderTable() {
   const flaps = flapCounts();
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term, flaps))));
   const away = absences();
-  const since = (row) => (began(row) ? age(began(row)) : "–");
+  const since = (row) => (began(row) ? ageOf(row.Change) : "–");
   const shown = found
     .filter((row, index) => index < ROW_LIMIT || isTroubled(row) || flaps.has(row.Name))
     .map((row) => [

@@ -10,7 +10,9 @@ from agent.cli import main
 from agent.commands.support.client import ApiError, Client
 from agent.commands.support.moments import length_of
 from agent.config.schema import Ports
-from tests.support.agents import running
+from agent.monitoring.incidents import grouping
+from gossip.swim.evidence import Tcp
+from tests.support.agents import eventually, running
 from tests.support.invented import invented
 from tests.support.own_network import run_in_own_network
 
@@ -125,3 +127,20 @@ async def test_a_failed_lookup_gives_no_warning(history, monkeypatch, lookup, st
 )
 def test_a_length_has_two_units_at_most(end, text):
     assert length_of({"Start": "2026-01-01T00:00:00Z", "End": f"2026-01-{end}Z"}) == text
+
+
+async def test_a_group_lists_its_members_with_their_own_causes(history, monkeypatch):
+    monkeypatch.setattr(grouping, "SETTLING", 0)
+    names = [f"w{number:02}" for number in range(12)]
+    async with invented(*names) as (agent, others):
+        await agent.monitor.incidents.start()
+        others.fail(*names[:-1], tcp=Tcp.REFUSED)
+        others.fail("w11", tcp=Tcp.SILENT)
+        await eventually(agent.monitor.incidents.current)
+        others.join("w00")
+        whole = (await history(agent)).out
+        one = (await history(agent, "-member=w11")).out
+
+    assert re.search(r" \d+ s +- w00: its process ended\n.* ongoing +- w01: its process", whole)
+    assert whole.endswith("- and 2 more; -member shows each\n")
+    assert re.findall(r"- w.*", one) == ["- w11: its process did not run, or far too slowly"]

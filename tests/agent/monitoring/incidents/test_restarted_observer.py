@@ -1,0 +1,47 @@
+"""What an agent says about the other members after its own restart."""
+
+import asyncio
+import json
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+
+async def get(fleet, target):
+    return json.loads((await fleet.request("a", "GET", f"/v1/agent/{target}"))[1])
+
+
+def test_the_headline_keeps_the_cause_of_a_member_that_is_still_down(play):
+    async def story(_pool, fleet):
+        await fleet.kill("c")
+        await asyncio.sleep(30)
+        await fleet.kill("a")
+        await fleet.start("a")
+        await asyncio.sleep(2)
+
+        assert "c failed: its process ended" in (await get(fleet, "overview"))["Reason"]
+
+    play(story)
+
+
+def test_only_a_newcomer_joins(play):
+    async def story(_pool, fleet):
+        await fleet.kill("a")
+        await fleet.start("a")
+        await asyncio.sleep(10)
+        await fleet.stop("c", for_good=True)
+        await fleet.force_leave("c", at="a", prune=True)
+        await asyncio.sleep(70)
+        await fleet.start("c")
+        await asyncio.sleep(5)
+
+        changes = [one for one in await get(fleet, "changes") if one["Before"] == "none"]
+        assert sorted((one["Member"], one["FirstSight"]) for one in changes) == [
+            ("a", False),
+            ("b", True),
+            ("c", False),
+            ("c", True),
+        ]
+
+    play(story)

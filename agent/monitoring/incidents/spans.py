@@ -31,7 +31,10 @@ def spans_of(entry: Entry, now: float) -> list[Span]:
     causes = entry.causes | {one.member: cause_of(one, entry.subject) for one in entry.evidence}
     unseen_ends = set(entry.unseen_ends)
     spans = []
-    for name, start in entry.members.items():
+    for name, at in entry.members.items():
+        start = (
+            at if isinstance(at, int | float) else entry.start
+        )  # a faulty record is still served
         is_seen = name not in unseen_ends
         if name in entry.down:
             end = None

@@ -1,8 +1,8 @@
-"""``python -m tests.agent.incidents [-seeds N | -seed N]``: compare notifications with the truth.
+"""``python -m tests.agent.incidents [-seeds N | -seed N]``: compare what agents say with the truth.
 
 Real agents suffer random faults in virtual time. The exit status is 1 after one lost or false alarm,
-false or missing end, leak or exception, or if clearly more than 1 in 100 faults get a repeated
-message or a wrong detail.
+false or missing end, false line of a history, leak or exception, or if clearly more than 1 in 100
+faults get a repeated message or a wrong detail.
 """
 
 import sys

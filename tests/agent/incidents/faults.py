@@ -56,12 +56,15 @@ async def _run(fleet: Fleet, plan: Plan) -> None:
                 await applications.install(name)
             await asyncio.sleep(rng.random())
         await asyncio.sleep(WARM_UP)
+        await fleet.read_histories()  # the first joins are true
         for fault in plan.faults:
             await fleet.pass_days(fault.days_before)
             if applications:
                 await applications.fail_around(fault, partial(make_fault, fleet, fault, rng))
             else:
                 await make_fault(fleet, fault, rng)
+            for episode in fleet.record.episodes[-1:]:
+                episode.histories = await fleet.read_histories()
     finally:
         await fleet.close()
 
@@ -185,6 +188,7 @@ class _Round:
         await self._fleet.stop(name)
         await asyncio.sleep(self._rng.uniform(0.5, 3))
         await self._start(name)
+        self._episode.restarts[name] = self._fleet.now
 
     async def _restart_in_turn(self) -> None:
         for name in self._fault.members:

@@ -6,6 +6,7 @@ import logging
 import uuid
 from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
+from datetime import datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -18,12 +19,14 @@ from agent.config.schema import AgentConfig
 from agent.local.maintenance import maintain_node
 from agent.model.entries import Status as CheckStatus
 from agent.model.receivers import Format, Receiver
+from agent.monitoring.incidents.listing import listed
+from agent.monitoring.incidents.rendering import render
 from simulations.virtual.days import pass_days
 from simulations.virtual.loop import START
 from simulations.virtual_agent import VirtualAgent, simulated_system
 from simulations.world.disk import EPOCH
 from tests.agent.incidents.disks import Disks
-from tests.agent.incidents.record import Message, Status
+from tests.agent.incidents.record import Line, Message, Status
 lazy from agent.forward.messages import Answer
 lazy from agent.monitoring.incidents.incident import Incident
 lazy from agent.monitoring.monitor import Monitor
@@ -86,6 +89,7 @@ class Fleet:
         self.broken: dict[str, str] = {}
         self.disks = Disks(loop, folder)
         self._running: dict[str, VirtualAgent] = {}
+        self._read: set[tuple[object, ...]] = set()
         self._ips = {name: loop.machine_called(name).ip for name in (*record.plan.names, RECEIVER)}
 
     @property
@@ -222,6 +226,34 @@ class Fleet:
     async def answer(self, name: str, method: str, target: str) -> Answer:
         """Return the whole response of a running agent, with its headers."""
         return await self._on(name, self._running[name].request(method, target, b""))
+
+    async def read_histories(self) -> dict[str, list[Line]]:
+        """Return the lines that each agent's history has gained or changed since the last call.
+
+        It avoids HTTP, because a client would ask its server, and so change the story of a seed.
+        """
+        return {name: await self._on(name, self._read_history(name)) for name in self.running}
+
+    async def _read_history(self, agent: str) -> list[Line]:
+        def virtual(stamp: str) -> float:
+            wall = datetime.fromisoformat(stamp).timestamp()
+            return wall - EPOCH - START - self.clock_errors[agent]
+
+        lines = []
+        for entry in map(render, await listed(self.monitor(agent).incidents, 0, None)):
+            kind = entry["Kind"]
+            whole = entry | {"Cause": "", "EndSeen": True}
+            for span in entry["Spans"] or [whole | {"Member": name} for name in entry["Members"]]:
+                # An entry of joins grows, so only its ID and the member tell what is new.
+                times = (span["Start"], span["End"]) if entry["Incident"] else (entry["ID"],)
+                if (key := (agent, kind, span["Member"], *times)) in self._read:
+                    continue
+                self._read.add(key)
+                start = virtual(span["Start"])
+                end = virtual(span["End"]) if span["End"] else None
+                details = span["Cause"], span["EndSeen"]
+                lines.append(Line(agent, kind, span["Member"], start, end, *details))
+        return lines
 
     async def _terminate(self, process: VirtualAgent) -> None:
         """Do what SIGTERM does before the agent closes."""

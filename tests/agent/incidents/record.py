@@ -9,8 +9,8 @@ lazy from collections.abc import Iterable, Iterator
 lazy from tests.agent.incidents.plan import Failure, Fault, Plan
 
 __all__ = [
-    "DAY", "OUTPUT", "REAPED_AFTER", "Case", "Course", "Episode", "Message", "Record", "Span",
-    "Status", "repeated_ends", "unended",
+    "DAY", "OUTPUT", "REAPED_AFTER", "Case", "Course", "Episode", "Line", "Message", "Record",
+    "Span", "Status", "repeated_ends", "unended",
 ]  # fmt: skip
 
 DAY = 86400.0
@@ -102,6 +102,22 @@ class Span(NamedTuple):
     end: float
 
 
+class Line(NamedTuple):
+    """What one entry in the history of `agent` says about one member."""
+
+    agent: str
+    kind: str
+    member: str
+    start: float
+    end: float | None
+    cause: str
+    is_end_seen: bool
+
+    def __str__(self) -> str:
+        end = "now" if self.end is None else f"{self.end:.1f}"
+        return f"{self.agent} lists {self.member} as {self.kind} from {self.start:.1f} to {end}"
+
+
 @dataclass(slots=True)
 class Case:
     """When the application of a `Failure` was down on one member."""
@@ -139,6 +155,8 @@ class Episode:
         crashes: the beginning and end of each failure of a crash loop before its last.
         messages: all but those of the `course`.
         clock_errors: from when on the machines' clocks were ahead by how many seconds, oldest first.
+        restarts: when each agent that was restarted at once ran again.
+        histories: by agent, the lines that its history has gained or changed by the end of the calm.
     """
 
     fault: "Fault"
@@ -150,6 +168,8 @@ class Episode:
     messages: list[Message] = field(default_factory=list)
     course: Course = field(default_factory=Course)
     clock_errors: list[tuple[float, dict[str, float]]] = field(default_factory=list)
+    restarts: dict[str, float] = field(default_factory=dict)
+    histories: dict[str, list[Line]] = field(default_factory=dict)
 
     def clock_errors_at(self, at: float) -> dict[str, float]:
         """Return the seconds by which clocks were ahead. A right one may be missing."""
@@ -162,7 +182,7 @@ class Record:
 
     Attributes:
         actions: what the run did, and when.
-        views: the changes and the history of each agent. They are shown, but never judged.
+        views: the changes and the incidents of each agent, as they came. They are shown, but never judged.
         errors: exceptions that agents logged or did not handle.
         expired: the time, agent and log line of each message that was dropped after a day.
     """

@@ -1,4 +1,4 @@
-"""Judges the messages of a run by its faults. Pure. tests/RULES.md lists the rules."""
+"""Judges the messages and the histories of a run by its faults. Pure. tests/RULES.md lists the rules."""
 
 import re
 from collections import defaultdict
@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import NamedTuple
 lazy from collections.abc import Iterator
 
-from tests.agent.incidents import application_rules
+from tests.agent.incidents import application_rules, history_rules
 from tests.agent.incidents.limits import hold_shortened_by
 from tests.agent.incidents.plan import CUTS, Ending, Kind
 from tests.agent.incidents.record import repeated_ends, unended
@@ -74,6 +74,7 @@ def judge_episode(plan: Plan, episode: Episode) -> list[Violation]:
         "ending": _wrong_endings(episode, true),
         "duration": _wrong_durations(episode, true),
         **application_rules.judge(plan, episode),
+        **history_rules.judge(episode, is_lasting=is_lasting(plan, episode)),
     }
     kind = episode.fault.kind
     return [Violation(rule, kind, text) for rule, texts in found.items() for text in texts]

@@ -2,7 +2,7 @@
 
 from math import inf
 
-from gossip.swim.evidence import State
+from gossip.swim.evidence import State, Way
 from gossip.swim.journal import JOURNAL_SIZE
 lazy from gossip.aio import Cluster
 lazy from gossip.swim.evidence import Change
@@ -11,7 +11,7 @@ __all__ = ["Beginnings", "is_refutation"]
 
 _RUNNING = frozenset({State.ALIVE, State.SUSPECT})
 FIRST_CONTACT = 3.0
-"""Seconds after the first other member appears, in which the rest of its pool does too."""
+"""Seconds after the first other member appears, in which a state exchange brings the rest of its pool."""
 REUNION = 60.0
 """The same for the peers of the previous start. After a power cut, they boot at different times."""
 
@@ -42,8 +42,9 @@ class Beginnings:
         """Tell whether a member appeared because this agent met the pool. It may have run for long."""
         if change.before is not State.NONE or not self._is_other_running(change):
             return False
-        patience = REUNION if change.member in self._former_peers else FIRST_CONTACT
-        return change.at <= self._met_at + patience
+        if change.member in self._former_peers:
+            return change.at <= self._met_at + REUNION
+        return change.way is Way.EXCHANGE and change.at <= self._met_at + FIRST_CONTACT
 
     def _is_other_running(self, change: Change) -> bool:
         return change.after in _RUNNING and change.member != self._cluster.config.name

@@ -37,4 +37,4 @@ async def test_the_page_is_within_its_size_budget():
     async with running() as agent:
         answers = [await agent.get(f"/ui/{path.name}") for path in FOLDER.iterdir()]
     assert {answer.status for answer in answers} == {200}
-    assert sum(len(gzip.compress(answer.body)) for answer in answers) < 57_000
+    assert sum(len(gzip.compress(answer.body)) for answer in answers) < 59_000

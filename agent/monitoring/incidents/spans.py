@@ -4,6 +4,8 @@ Example: a, b and c each crash for 7 s, 30 s apart. Their entry lasts 67 s, and 
 A member that returns and fails again while its entry is open has one span, which covers both times.
 """
 
+lazy from collections.abc import Mapping
+
 from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.incidents.incident import Kind, Span
 from gossip.stories import brief_cause
@@ -31,10 +33,9 @@ def spans_of(entry: Entry, now: float) -> list[Span]:
     causes = entry.causes | {one.member: cause_of(one, entry.subject) for one in entry.evidence}
     unseen_ends = set(entry.unseen_ends)
     spans = []
-    for name, at in entry.members.items():
-        start = (
-            at if isinstance(at, int | float) else entry.start
-        )  # a faulty record is still served
+    starts: Mapping[str, object] = entry.members  # a record with an odd time is still served
+    for name, at in starts.items():
+        start = at if isinstance(at, int | float) else entry.start
         is_seen = name not in unseen_ends
         if name in entry.down:
             end = None

@@ -103,6 +103,7 @@ def _incident(values: Any) -> Incident:
         ending=Ending(values["ending"]) if values.get("ending") else None,
         unreachable=tuple(map(str, values.get("unreachable", ()))),
         is_witnessed=bool(values.get("is_witnessed", True)),
+        spans=(),
         **{name: str(values[name]) for name in ("id", "pool", "text", "reason", "next")},
     )
 

@@ -121,6 +121,7 @@ class _Round:
             case Kind.KILL | Kind.POWER | Kind.RACK:
                 for name in fault.members:
                     await fleet.kill(name, power=fault.kind is not Kind.KILL)
+                    self._episode.killed_at[name] = fleet.now
             case Kind.PAUSE:
                 fleet.loop.machines[fault.members[0]].pause()
             case Kind.CRASH_LOOP:

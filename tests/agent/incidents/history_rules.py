@@ -63,13 +63,13 @@ def _wrong_members(episode: Episode) -> Iterator[str]:
 
 
 def _wrong_times(episode: Episode) -> Iterator[str]:
-    down = [Span(*crash) for crash in episode.crashes]
+    crashes = [Span(*crash) for crash in episode.crashes]
     last_start = episode.due_at if episode.crashes else episode.began_at
-    down.append(Span(last_start, episode.ended_at))
     for line in _outages(episode):
         errors = {errors.get(line.agent, 0.0) for _, errors in episode.clock_errors}
         if line.member not in episode.fault.members or len(errors) > 1:
             continue
+        down = [*crashes, Span(episode.killed_at.get(line.member, last_start), episode.ended_at)]
         if not any(_fits(episode, line, one) for one in down):
             truth = ", ".join(f"{one.start:.1f} to {one.end:.1f}" for one in down)
             yield f"{line}, but it was down from {truth}"

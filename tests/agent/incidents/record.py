@@ -155,6 +155,7 @@ class Episode:
         crashes: the beginning and end of each failure of a crash loop before its last.
         messages: all but those of the `course`.
         clock_errors: from when on the machines' clocks were ahead by how many seconds, oldest first.
+        killed_at: when each victim of a kill or a loss of power went down.
         restarts: when each agent that was restarted at once ran again.
         histories: by agent, the lines that its history has gained or changed by the end of the calm.
     """
@@ -168,6 +169,7 @@ class Episode:
     messages: list[Message] = field(default_factory=list)
     course: Course = field(default_factory=Course)
     clock_errors: list[tuple[float, dict[str, float]]] = field(default_factory=list)
+    killed_at: dict[str, float] = field(default_factory=dict)
     restarts: dict[str, float] = field(default_factory=dict)
     histories: dict[str, list[Line]] = field(default_factory=dict)
 

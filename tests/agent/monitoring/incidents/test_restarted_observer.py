@@ -5,6 +5,8 @@ import json
 
 import pytest
 
+from tests.support.agents import running
+
 pytestmark = pytest.mark.slow
 
 
@@ -45,3 +47,14 @@ def test_only_a_newcomer_joins(play):
         ]
 
     play(story)
+
+
+@pytest.mark.virtual_time
+async def test_an_agent_without_a_past_does_not_date_the_members_that_it_finds():
+    async with running("old") as old, running("older") as older, running("new") as new:
+        await old.agent.join(older.gossip)
+        await asyncio.sleep(30)  # until their joins are no longer gossiped
+        await new.agent.join(old.gossip)
+        changes = (await new.get("/v1/agent/changes")).json
+
+    assert sorted(one["Member"] for one in changes if one["FirstSight"]) == ["old", "older"]

@@ -56,12 +56,15 @@ async def _run(fleet: Fleet, plan: Plan) -> None:
                 await applications.install(name)
             await asyncio.sleep(rng.random())
         await asyncio.sleep(WARM_UP)
+        await fleet.read_histories()  # the first joins are true
         for fault in plan.faults:
             await fleet.pass_days(fault.days_before)
             if applications:
                 await applications.fail_around(fault, partial(make_fault, fleet, fault, rng))
             else:
                 await make_fault(fleet, fault, rng)
+            for episode in fleet.record.episodes[-1:]:
+                episode.histories = await fleet.read_histories()
     finally:
         await fleet.close()
 
@@ -118,6 +121,7 @@ class _Round:
             case Kind.KILL | Kind.POWER | Kind.RACK:
                 for name in fault.members:
                     await fleet.kill(name, power=fault.kind is not Kind.KILL)
+                    self._episode.killed_at[name] = fleet.now
             case Kind.PAUSE:
                 fleet.loop.machines[fault.members[0]].pause()
             case Kind.CRASH_LOOP:
@@ -185,6 +189,7 @@ class _Round:
         await self._fleet.stop(name)
         await asyncio.sleep(self._rng.uniform(0.5, 3))
         await self._start(name)
+        self._episode.restarts[name] = self._fleet.now
 
     async def _restart_in_turn(self) -> None:
         for name in self._fault.members:

@@ -26,7 +26,8 @@ HEADERS = {
     ),
     "Cache-Control": "no-cache",  # modules of two versions must not meet after an upgrade
 }
-_COMMENT_LINE = re.compile(rb"^ *(//.*|/\*\*.*\*/)$", re.MULTILINE)
+_FOR_READERS = re.compile(rb"(?:^| ) *(?://.*|/\*(?s:.*?)\*/)$|^ +", re.MULTILINE)
+"""Comments that end a line, and indentation."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -49,6 +50,8 @@ def _files() -> dict[str, bytes]:
 
 
 def _content(path: Path) -> bytes:
-    """Return what the browser gets. A script's comment lines are emptied, so line numbers stay."""
+    """Return what the browser gets: code without comments and indentation, on the same lines."""
     content = path.read_bytes()
-    return _COMMENT_LINE.sub(b"", content) if path.suffix == ".js" else content
+    if path.suffix not in {".js", ".css"}:
+        return content
+    return _FOR_READERS.sub(lambda found: b"\n" * found[0].count(b"\n"), content)

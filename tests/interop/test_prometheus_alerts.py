@@ -157,6 +157,18 @@ async def test_an_uneven_partition_names_only_the_smaller_side(pool):
     assert agreement["Text"] == "3 of 3 agree. Listed as failed, and not asked: d and e."
 
 
+async def test_a_larger_pool_in_the_same_job_hides_no_failure(pool):
+    await pool.kill("e")
+    at = await pool.watch(120)
+    for scrape in pool.scrapes:
+        scrape["z"] = {
+            ("gossip_members", 'pool="lan",status="alive"'): 9,
+            ("gossip_own_name", 'pool="lan",agent="z"'): 1,
+        }
+
+    check(pool, {at: {"MemberFailed e", "ViewsDiffer"}}, "az")
+
+
 async def test_an_even_partition_names_only_the_member_that_is_dead(pool):
     await pool.kill("e")
     firing = {await pool.watch(90): {"MemberFailed e"}}

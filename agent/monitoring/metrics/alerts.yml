@@ -37,22 +37,6 @@ groups:
             )
           )
 
-      # Each scraped agent's live members. In a partition, that is the size of its side.
-      - record: gossip:side_size
-        expr: max by (job, instance, pool) (gossip_members{status="alive"})
-
-      - record: gossip:smaller_side
-        expr: gossip:side_size < on (job, pool) group_left max by (job, pool) (gossip:side_size)
-
-      # The agents whose failed and missing members are ignored. They are on a smaller side, or
-      # run the previous release beside a current one. Only current ones have gossip_own_name,
-      # and omit the members that were replaced.
-      - record: gossip:overruled
-        expr: >-
-          gossip:smaller_side
-          or (gossip:side_size unless on (job, instance, pool) gossip_own_name)
-          and on (job, pool) (gossip_own_name unless on (job, instance, pool) gossip:smaller_side)
-
       # First term: an agent answers scrapes and lists failures, while another lists it as failed.
       # Second term: agents that have too many failures to name them all have shared no side ID
       # for a minute.
@@ -67,6 +51,26 @@ groups:
             max by (job, pool) (min_over_time(gossip_side_id[1m]) and gossip_side_id > 0)
             > min by (job, pool) (max_over_time(gossip_side_id[1m]) and gossip_side_id > 0)
           )
+
+      # Each scraped agent's live members. In a partition, that is the size of its side.
+      - record: gossip:side_size
+        expr: max by (job, instance, pool) (gossip_members{status="alive"})
+
+      # Without a partition, an agent with fewer members may be of another pool, so it still counts.
+      # The side ID covers the minute that it takes to confirm a large partition.
+      - record: gossip:smaller_side
+        expr: >-
+          gossip:side_size < on (job, pool) group_left max by (job, pool) (gossip:side_size)
+          and on (job, pool) (gossip:partition or gossip_isolated == 1 or gossip_side_id > 0)
+
+      # The agents whose failed and missing members are ignored. They are on a smaller side, or
+      # run the previous release beside a current one. Only current ones have gossip_own_name,
+      # and omit the members that were replaced.
+      - record: gossip:overruled
+        expr: >-
+          gossip:smaller_side
+          or (gossip:side_size unless on (job, instance, pool) gossip_own_name)
+          and on (job, pool) (gossip_own_name unless on (job, instance, pool) gossip:smaller_side)
 
       # The other rules need an agent that answers. A job counts as ours if it has had our
       # metrics, and for as long as this alert lasts. The job needs static targets: if service

@@ -38,6 +38,8 @@ PREFIX = "__meta_gossip_"
 MAX_PORT = 65535
 _KNOWN = frozenset({"port", *EXACT_SELECTORS})
 JUST_RESTARTED = "Not ready: this agent has just restarted, and has not met its pool again"
+UNKNOWN_HOST = "unknown.invalid."
+"""The host of a member whose leave this process has not seen. No name under ``invalid`` resolves."""
 _NOT_IN_LABEL = re.compile("[^a-zA-Z0-9_]")
 
 
@@ -102,7 +104,8 @@ async def targets(call: Call) -> Reply:
             f"{PREFIX}datacenter": member.tags.get("dc", datacenter),
             **_tag_labels(member.tags),
         }
-        group = {"targets": [join_host_port(member.addr, port)], "labels": labels}
+        host = member.addr if member.port else UNKNOWN_HOST
+        group = {"targets": [join_host_port(host, port)], "labels": labels}
         return row_json(group, pretty=pretty)
 
     return Reply(

@@ -35,6 +35,8 @@ def test_a_member_that_hangs_in_its_reboot_stays_a_target_also_at_a_newcomer(mac
     machines.start("new", join="seed")
     machines.until(lambda: "web" in targets(machines, "new"))
     assert targets(machines, "new", "&where=app=web") == {"web": "left"}
+    [group] = machines.get("new", PATH + "&member=web")
+    assert group["targets"] == ["unknown.invalid.:9100"]  # 0.0.0.0 would be the scraper's own host
 
     machines.gossip("seed", "force-leave web")
     assert "web" not in targets(machines)

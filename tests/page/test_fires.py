@@ -98,6 +98,19 @@ async def test_a_second_try_has_the_same_id_but_a_rollback_has_a_new_one(page, t
         assert ran.read_text().split() == ["v1", "v2", "v3", "v4", "v3"]
 
 
+async def test_a_second_try_that_is_refused_as_outdated_frees_the_form(page):
+    async with handling("one", "true") as agent:
+        await open_events(page, agent)
+        await fire_in_vain(page, "v1", arrives=True)
+        outdated = "Nothing was fired. To fire it again, use a new ID"
+        await page.route(FIRES, lambda route: route.fulfill(status=409, body=outdated), times=1)
+        await fire(page, "v1")
+        await shows(page, "#confirm-error", "The next try takes a new ID.")
+        await enter(page, "#confirm-name", "deploy")
+        await shows(page, NEWEST, "1 handled")
+        await expect(page.locator(NEWEST)).not_to_contain_text("not fired again")
+
+
 async def test_a_successful_canary_blames_nobody_and_hides_no_failure(page):
     async with (
         handling("db", "grep -qv bad") as agent,

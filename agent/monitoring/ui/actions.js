@@ -17,6 +17,7 @@ const PRESENT = [1, 2]; // the `Status` of a member that is alive or leaving
 const EXACT_GUARD = "(where and member need gossip-agent 0.5.0";
 
 const PENDING = "Waiting for the agent. Closing this dialog does not take it back.";
+const OUTDATED = "The first try was fired, and another event has followed it. The next try takes a new ID.";
 const UNKNOWN_RESULT = "The request may still have had its effect.";
 
 let latest; // the `write` of the latest confirmation
@@ -171,6 +172,12 @@ function confirmEvent(event, earlier) {
     } catch (error) {
       // Only the agent knows the size with the name and the encoding.
       const needsLarge = !event.isLarge && error.message.includes("add ?large");
+      if (sent.mayHaveFired && sent.card === card && error.message.includes("use a new ID")) {
+        Object.assign(sent, { id: newId(), mayHaveFired: false }); // the first try is settled
+        earlier = undefined;
+        fill($("confirm-text"), text);
+        error.message = OUTDATED;
+      }
       const cause = causeOf(error, right);
       sent.mayHaveFired ||= !needsLarge && !isRefusal(error);
       if (sent.card !== card) return; // a second try has taken over

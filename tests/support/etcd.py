@@ -4,10 +4,12 @@ import asyncio
 import re
 import shlex
 from contextlib import asynccontextmanager
+from functools import partial
 
 from agent.cli import main
 from agent.config.etcd import EtcdSettings
 from agent.store import transfer
+from agent.store.etcd.client import encode
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
 from agent.store.etcd.upkeep import USED
@@ -56,10 +58,24 @@ def put(key, value=b""):
 
 
 async def fill_to(store, size):
-    """Write keys until etcd uses `size` bytes."""
+    """Write keys until etcd uses `size` bytes. Its metric lags, so wait for it every 100 kB.
+
+    They bypass the store, whose writes also leave outdated records in every page. Compacting those
+    would copy all pages at once, which exceeds a small quota.
+    """
     client = store.engine.client
-    while (await client.metrics(client.members[0], 30))[USED] < size:
-        await store.write(put(f"fill/{store.index}", bytes(100_000)))
+
+    async def used():
+        return (await client.metrics(client.members[0], 30))[USED]
+
+    async def differs_from(before):
+        return await used() != before
+
+    while (before := await used()) < size:
+        for number in range(10):
+            key = f"gossip/filler/{before}/{number}".encode()
+            await client.call("kv/put", {"key": encode(key), "value": encode(bytes(10_000))})
+        await eventually(partial(differs_from, before))
 
 
 def contents(store):

@@ -76,6 +76,7 @@ async def compact(
             try:
                 if await other_programs.allow_compaction():
                     await _compact(client, revisions[0])
+                    reported = ""
             except EtcdError as error:
                 if str(error) != reported:
                     log.warning(
@@ -84,7 +85,7 @@ async def compact(
                     )
                 reported = str(error)
             else:
-                done, reported = revisions[0], ""
+                done = revisions[0]
         revisions.append(current)
         await asyncio.sleep(COMPACT_INTERVAL)
 

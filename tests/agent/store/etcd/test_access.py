@@ -127,11 +127,13 @@ async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
             await eventually(lambda: "store_user may not see whether another" in caplog.text)
             assert not await is_compacted()
             caplog.clear()
-            await fill_to(store, 2_200_000)
+            async with opened(etcd.url(), user="root", password="s3cret") as root:
+                await fill_to(root, 2_200_000)
             await eventually(has_tried, every=0.05)
             (member,), spare = await store.engine.inspect()
             assert (member.problem, spare) == ("", 0)
-            assert caplog.text.count("--auto-compaction-retention") == needs_root
+            assert caplog.text.count("etcd is half full") == 1
+            assert caplog.text.count("--auto-compaction-retention") == 1 + needs_root
             await etcd.members[0].process.kill()
             (member,), spare = await store.engine.inspect()
             assert (bool(member.problem), spare) == (True, -1)

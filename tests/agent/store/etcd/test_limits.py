@@ -285,6 +285,8 @@ async def test_a_shared_etcd_is_compacted_once_it_is_half_full(tmp_path, monkeyp
         await etcd.members[0].call("kv/put", {"key": encode(b"other")})
         for size, is_due in ((1_500_000, False), (2_400_000, True)):
             await fill_to(store, size)
+            index = (await store.write(put("k", b"%d" % size))).index
+            await eventually(lambda index=index: store.engine.follower.revision > index)
             await run_rounds(store, 3)
             assert await is_compacted(etcd) is is_due
             assert ("its history is discarded" in caplog.text) is is_due

@@ -43,9 +43,7 @@ async def test_each_way_past_a_member_that_is_down(gossip, flag, keys, way_on):
             async with running("two", encrypt=OLD, node_id=two.agent.config.node_id) as two:
                 await two.agent.join(one.gossip)
                 await eventually(lambda: one.agent.cluster.count(MemberStatus.ALIVE) == 2)
-                if flag == "use":
-                    assert "-install" in err
-                    assert (await at(one, gossip, f"keyring -install={NEW}")).code == 0
+                assert ring(two) == [OLD]  # so -use has to install the key there
                 assert (await at(one, gossip, line)).code == 0
                 assert ring(two) == keys
         else:

@@ -18,9 +18,9 @@ from tests.support.pages import ROOT
 pytestmark = pytest.mark.slow
 
 WITH_VALUES = (SELECTORS - FLAGS) | {
-    "at-least", "expect", "flags", "for", "format", "hash", "index", "limit", "loglevel", "max_stale",
-    "member-tag", "note", "port", "prefix", "reason", "relay-factor", "request-id", "timeout", "token",
-    "versions", "wait",
+    "at-least", "claim", "expect", "flags", "for", "format", "hash", "index", "limit", "loglevel",
+    "max_stale", "member-tag", "note", "port", "prefix", "reason", "relay-factor", "request-id",
+    "timeout", "token", "versions", "wait",
 }  # fmt: skip
 """The parameters for which ``false`` is a value like any other, or a malformed one."""
 SPELLED_OUT = {"enable", "retain", "serf", "unambiguous"}

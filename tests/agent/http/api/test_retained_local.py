@@ -111,6 +111,8 @@ async def test_a_reader_wakes_at_once_when_its_answer_changes(method, target, bo
 async def test_other_changes_leave_a_reader_waiting():
     async with running() as one:
         await fire(one, "color?retain", b"blue")
+        followers = one.agent.cluster.internals.retained_events.followers
+        own = list(followers)
         async with reading(one, f"{LOCAL}&name=color") as readers:
             await fire(one, "color", b"not retained")
             await fire(one, "size?retain", b"other name")
@@ -120,7 +122,7 @@ async def test_other_changes_leave_a_reader_waiting():
 
             assert (await asyncio.wait([readers], timeout=5))[1] == {readers}
 
-        await eventually(lambda: not one.agent.cluster.internals.retained_events.followers)
+        await eventually(lambda: followers == own)
 
 
 async def test_after_a_restart_the_index_is_equal_only_if_the_answer_is(tmp_path):

@@ -91,7 +91,7 @@ def test_a_seed_finds_a_promise_that_expires_while_the_pool_is_off(monkeypatch):
 
     monkeypatch.setattr(Awaited, "renew", lambda *_: False)
 
-    assert [one.rule for one in broken_in_incidents(*search)] == ["told"]
+    assert [one.rule for one in broken_in_incidents(*search)] == ["told", *["history-kept"] * 4]
 
 
 def test_an_old_event_that_runs_without_its_date_breaks_a_rule(monkeypatch):

@@ -48,7 +48,8 @@ def kill_and_join(folder):
         {"at": 1, "do": "join", "nodes": "spare"},
         _until_seen(folder, 1, survivors, "event deploy"),
         _until_seen(folder, 1, survivors, f"status node-002 {FAILED}"),
-        _until_seen(folder, 1, survivors, f"status spare {ALIVE}"),
+        _until_seen(folder, 1, [*survivors, "spare"], f"status spare {ALIVE}"),
+        _until_seen(folder, 1, "spare", f"status node-000 {ALIVE}"),
     ]
     return _plan(folder, steps, nodes=3)
 

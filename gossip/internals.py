@@ -372,6 +372,10 @@ class Internals:
             return 0.0
         return max(self.timeline.since_local(member.gone_at), 0.0)
 
+    def has_failed_anew(self, name: str) -> bool:
+        """Whether a failed member has returned and failed again while this node was not looking."""
+        return self._failures.has_failed_anew(name)
+
     def is_worker(self, name: str) -> bool:
         """Whether a listed or departed member is a worker, whose name never returns."""
         if member := self._pool.node.members.get(name):

@@ -27,6 +27,29 @@ def test_the_headline_keeps_the_cause_of_a_member_that_is_still_down(play):
     play(story)
 
 
+@pytest.mark.parametrize("up_for", [40, 600], ids=["first failure listed", "first failure reaped"])
+def test_a_member_that_returned_and_failed_again_meanwhile_has_two_outages(play, up_for):
+    async def story(_pool, fleet):
+        await fleet.kill("c")
+        await asyncio.sleep(60)
+        await fleet.kill("a")
+        await fleet.start("c")
+        await asyncio.sleep(up_for)
+        await fleet.kill("c")
+        await asyncio.sleep(30)
+        await fleet.start("a")
+        await asyncio.sleep(100)
+
+        entries = (await get(fleet, "history"))["Entries"]
+        spans = [span for one in entries if one["Kind"] == "failed" for span in one["Spans"]]
+        first, second = sorted(spans, key=lambda span: span["Start"])
+        assert (first["Member"], first["EndSeen"]) == ("c", False)
+        assert (second["Member"], second["End"]) == ("c", None)
+        assert first["End"] <= second["Start"]
+
+    play(story)
+
+
 def test_only_a_newcomer_joins(play):
     async def story(_pool, fleet):
         await fleet.kill("a")

@@ -4,6 +4,7 @@ Kubernetes, ``curl -f`` and Prometheus show no warning. With ``?at_least=9`` ign
 always be open, and nobody would learn it. Other parameters, such as ``?_=123``, only get the warning.
 """
 
+import re
 lazy from collections.abc import Collection
 
 from agent.http.api.slips import is_readable_tag, key_of, letters_of, meant_by, selects
@@ -15,6 +16,8 @@ lazy from agent.pools.pool import Pool
 __all__ = ["refuse_slips", "refuse_tag_keys"]
 
 _SELECT = "To select members, write ?member=NAME or ?where=KEY=VALUE"
+_SUBKEY = re.compile(r"[.:\[].*")
+"""What follows the selector in ``tag.app``, ``tag:app`` and ``tags[app]``."""
 
 
 def refuse_slips(call: Call, known: Collection[str]) -> None:
@@ -23,7 +26,7 @@ def refuse_slips(call: Call, known: Collection[str]) -> None:
         word = letters_of(name)
         if meant := meant_by(word, sorted({*known, "wan"})):
             raise _refusal(name, f"Write ?{meant}")
-        if selects(word):
+        if selects(word) or selects(letters_of(_SUBKEY.sub("", name))):
             raise _refusal(name, _SELECT)
 
 

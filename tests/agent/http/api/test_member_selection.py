@@ -337,6 +337,8 @@ async def test_a_first_agent_lists_itself_as_a_target():
         (READY + "app=db", "?where=app=VALUE"),
         (READY + "at-least=2&app=db", "?where=app=VALUE"),
         (TARGETS + "tag=app=db", "?where=KEY=VALUE"),
+        (TARGETS + "tag.app=db", "?where=KEY=VALUE"),
+        (READY + "tags[app]=db", "?where=KEY=VALUE"),
         (TARGETS + "members=db", "Write ?member"),
         (TARGETS + "app=db", "?where=app=VALUE"),
     ],

@@ -31,7 +31,8 @@ def replaced_among(cluster: Cluster, absent: Collection[str]) -> set[str]:
     if not absent:
         return set()
     members = recorded_members(cluster)
-    addresses = {(one.addr, one.port) for one in members if one.name in absent}
+    # A port of 0 stands for an unknown address, which proves no replacement.
+    addresses = {(one.addr, one.port) for one in members if one.name in absent and one.port}
     by_place: dict[object, dict[str, float]] = {}
     for one in members:
         if (one.addr, one.port) in addresses:

@@ -62,7 +62,11 @@ class _Fetch(IntEnum):
 
 
 class DepartedMember(NamedTuple):
-    """One of our members that left this many `seconds` ago. Only its name and tags are known."""
+    """One of our members that left this many `seconds` ago.
+
+    Its protocol versions may be unknown. Its port is 0 if its address is unknown, because a release up
+    to 0.9.9 has stored or passed on the departure.
+    """
 
     member: Member
     seconds: float

@@ -44,7 +44,7 @@ __all__ = ["Anonymizer"]
 _WORDS = {"", ID_TAG, DATACENTER_TAG, TIMED_OUT, "_serf_ping", "_serf_conflict", *KEY_QUERIES}
 _VOCABULARY = {"stats", "_stats", "counters", "samples", "_internal", "operation"}
 """Fields whose text is chosen by the core."""
-_ADDRESSES = {"addr", "source_addr", "dest_addr", "target"}
+_ADDRESSES = {"addr", "source_addr", "dest_addr", "departed_addr", "target"}
 _DIGITS = digits + ascii_letters.replace("x", "")
 _MAPPED = bytes(10) + b"\xff\xff"
 _FIRST = {4: int(ip_address("198.18.0.1")), 16: int(ip_address("2001:db8::1"))}

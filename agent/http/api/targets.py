@@ -39,7 +39,7 @@ MAX_PORT = 65535
 _KNOWN = frozenset({"port", *EXACT_SELECTORS})
 JUST_RESTARTED = "Not ready: this agent has just restarted, and has not met its pool again"
 UNKNOWN_HOST = "unknown.invalid."
-"""The host of a member whose leave this process has not seen. No name under ``invalid`` resolves."""
+"""The host of a `DepartedMember` whose address is unknown. No name under ``invalid`` resolves."""
 _NOT_IN_LABEL = re.compile("[^a-zA-Z0-9_]")
 
 

@@ -82,7 +82,7 @@ class Entry:
         left_behind: those that were still down at the end. They have moved to other entries.
         lockout: the reason and the next step while `is_lockout`, or while the join of any other lone
             start is refused. They are not stored.
-        is_start_unseen: members were unhealthy before this agent learned of it.
+        is_start_unseen: members were unhealthy before this agent learned of it, or failed while it stalled.
         checks: the names of the checks of some unhealthy members. They are for receivers, and are not
             stored, because the history filters only by the names of members.
         stray: a change that a stray ping explains, for the kinds without `evidence`. It is not stored.
@@ -96,6 +96,7 @@ class Entry:
         ends: when the incident ended for each member, if it has several. Release 0.9.9 kept none.
         unseen_ends: the members for which it may have ended earlier, as in `is_end_unseen`.
         causes: why the members failed for which there is no room in `evidence`.
+        replaced: those of `gone` whose place another member has taken. They count as removed.
     """
 
     id: str
@@ -130,6 +131,7 @@ class Entry:
     ends: dict[str, float] = field(default_factory=dict)
     unseen_ends: list[str] = field(default_factory=list)
     causes: dict[str, str] = field(default_factory=dict)
+    replaced: list[str] = field(default_factory=list)
 
     @property
     def is_lockout(self) -> bool:

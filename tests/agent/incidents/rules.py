@@ -32,6 +32,10 @@ FAILURES_BEFORE_FLAPPING = 3
 _OUTAGES = frozenset({"failed", "missing", "partition"})
 _ALL_RESTART = frozenset({Kind.ROLLING, Kind.BLACKOUT, Kind.SHUTDOWN})
 _DURATION = re.compile(r"\bafter (?=\d+ [hms]\b)(?:(\d+) h ?)?(?:(\d+) m ?)?(?:(\d+) s)?")
+_OWN_DURATION = re.compile(
+    r"(?:after|\),|\) and) (?=\d)(?:(\d+) h )?(?:(\d+) m )?(?:(\d+) s )?\(([^)]+)\)"
+)
+"""One of the lengths in "after 9 s (m1 and m2) and 1 m 4 s (m3)"."""
 
 
 class Violation(NamedTuple):
@@ -293,11 +297,15 @@ def _wrong_durations(episode: Episode, messages: list[Message]) -> Iterator[str]
         if one.lasted is None:
             continue
         shortest, longest = _true_duration(episode, one)
-        claims = [(one.lasted, 0)]
-        if match := _DURATION.search(one.text):
-            hours, minutes, seconds = map(int, match.groups("0"))
+        claims = [(one.lasted, 0.0)]
+        own_lengths = list(_OWN_DURATION.finditer(one.text))
+        for match in own_lengths or filter(None, [_DURATION.search(one.text)]):
+            hours, minutes, seconds = map(int, match.groups("0")[:3])
             omitted = 60 if hours else 0  # beside hours, the text has no seconds
-            claims.append((3600 * hours + 60 * minutes + seconds, omitted))
+            names = re.split(", | and ", match[4]) if own_lengths else one.members
+            killed_at = min((episode.killed_at.get(name, 0.0) for name in names), default=0.0)
+            later = max(killed_at - episode.due_at, 0.0)  # victims can go down in turn
+            claims.append((3600 * hours + 60 * minutes + seconds, omitted + later))
         if false := [claim for claim, slack in claims if not shortest - slack <= claim <= longest]:
             yield f"{_cite(one)} says {false[0]:.0f} s instead of {shortest:.0f} to {longest:.0f}"
 

@@ -15,6 +15,7 @@ from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
+from agent.monitoring.incidents import grouping
 from agent.pools.flaps import STEADY
 from gossip.swim.evidence import Tcp
 from simulations.virtual.loop import VirtualLoop
@@ -38,6 +39,8 @@ class GroupingMachine(RuleBasedStateMachine):
         self.cleanup = contextlib.ExitStack()
         self.cleanup.callback(self.loop.close)
         self.cleanup.enter_context(patch("time.monotonic", self.loop.time))
+        # Invented members share the agent's address, so it would replace each one that fails.
+        self.cleanup.enter_context(patch.object(grouping, "replaced_among", lambda *_: set()))
         self.folder = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory()))
         self.stack = contextlib.AsyncExitStack()
         self.alive = set(NAMES)

@@ -5,6 +5,7 @@ import json
 import time
 from contextlib import asynccontextmanager
 from datetime import datetime
+from unittest.mock import patch
 
 import pytest
 
@@ -30,7 +31,9 @@ async def watching(*names, **settings):
         others = Invented(agent)
         others.join(*names)
         await asyncio.sleep(SETTLED)
-        yield agent, others
+        # They share the agent's address, so the agent would replace each one that fails.
+        with patch.object(grouping, "replaced_among", lambda *_: set()):
+            yield agent, others
 
 
 async def entries(agent, query="", kinds=None):

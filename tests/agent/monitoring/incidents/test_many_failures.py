@@ -23,7 +23,8 @@ async def fail_all(fleet):
     """Three members that fail together still get an incident each."""
     others = Invented(fleet.monitor("a"))
     for first in range(0, len(NAMES), 3):
-        others.join(*NAMES[first : first + 3])
+        for name in NAMES[first : first + 3]:
+            others.join(name, tags={"job": name})  # or the next one would replace it
         others.fail(*NAMES[first : first + 3], tcp=Tcp.REFUSED)
         fleet.monitor("a").incidents.refresh()
         await asyncio.sleep(5)

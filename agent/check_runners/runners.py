@@ -20,6 +20,7 @@ lazy from agent.check_runners.periodic import Probe
 lazy from agent.check_runners.probes import Probes
 lazy from agent.forward.messages import Answer
 lazy from agent.model.definitions import CheckDefinition
+lazy from agent.process.run_notes import Outcome, RunNote, note_definition
 
 __all__ = ["Runner", "Runners"]
 
@@ -99,12 +100,19 @@ class Runners:
     def _probe(self, check: CheckDefinition) -> Probe:
         timeout = check.timeout or (SCRIPT_TIMEOUT if check.kind == "script" else CONNECT_TIMEOUT)
 
+        name = f"check {check.id!r}"
+        note_definition(name, "check", name)
+
         async def probe() -> Result:
             slots = self._scripts if check.kind == "script" else self._connections
             self.stats["waited"] += slots.locked()
             async with slots:
                 self.stats["runs"] += 1
-                return await self._run_safely(check, timeout)
+                with RunNote(name) as note:
+                    note.begin()
+                    result = await self._run_safely(check, timeout)
+                note.end(_outcome_of(result), "" if result.has_started else result.output)
+                return result
 
         return probe
 
@@ -122,3 +130,9 @@ class Runners:
         if check.registrant is not None:
             check = replace(check, registrant=check.registrant.at_present(self.token_digests))
         return self._probes.run(check, within)
+
+
+def _outcome_of(result: Result) -> Outcome:
+    if not result.has_started:
+        return "not started"
+    return "succeeded" if result.status is Status.PASSING else "failed"

@@ -13,6 +13,7 @@ from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.process.programs import Leftovers, run_program
+from agent.process.startable import shell_could_not_execute
 
 __all__ = ["run_script"]
 
@@ -35,6 +36,8 @@ async def run_script(
         seen = tail.captured()
         return Result(Status.CRITICAL, f"{text}\n\n{seen}" if seen else text)
     except OSError as error:
-        return Result(Status.CRITICAL, f"cannot run {args[0]}: {error.strerror or error}")
+        text = f"cannot run {args[0]}: {error.strerror or error}"
+        return Result(Status.CRITICAL, text, has_started=False)
     excerpt = both_ends(tail.with_start()) if tail.total > MAX_OUTPUT else ""
-    return Result(_BY_EXIT_CODE.get(code, Status.CRITICAL), tail.captured(), excerpt)
+    has_started = not code or not shell_could_not_execute(args, code, tail.text())
+    return Result(_BY_EXIT_CODE.get(code, Status.CRITICAL), tail.captured(), excerpt, has_started)

@@ -52,7 +52,8 @@ async def watch_events(
             b"[%b]\n" % b",".join(parts),
             event_variables(events[-1] if events else None),
         )
-        return await handle(News(index, None, data, missed, variables), begin)
+        names = tuple({one.event.name: None for one in events})
+        return await handle(News(index, None, data, missed, variables, names), begin)
 
     async def follow() -> None:
         nonlocal index, tried, next_at  # they outlast a restart, which must cause no run

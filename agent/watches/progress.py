@@ -56,6 +56,7 @@ class News:
         data: the result as one line of JSON, ending in a newline.
         missed: the events lost since the last run; None if the watch is not for events.
         variables: describe the last event of an agent's event watch.
+        events: the names of all its events.
     """
 
     index: int
@@ -63,6 +64,7 @@ class News:
     data: bytes
     missed: int | None = None
     variables: dict[str, str] = field(default_factory=dict)
+    events: tuple[str, ...] = ()
 
     @property
     def environment(self) -> dict[str, str]:

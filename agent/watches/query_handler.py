@@ -7,6 +7,7 @@ asks for outcomes is told the reason and the exit code, never the output.
 
 import asyncio
 import logging
+from contextlib import nullcontext
 from math import inf
 lazy from collections.abc import Awaitable, Callable
 
@@ -14,6 +15,7 @@ from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
 from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
+from agent.watches.noted_runs import note_receipt, run_note
 from agent.watches.script import run_logged
 from agent.watches.serf_handlers import query
 from gossip.calls.queries import unsent
@@ -85,7 +87,7 @@ class QueryHandlers:
         async def run() -> Receipt:
             nonlocal outcome
             output = _Answer()
-            outcome = await self._run(handler, call, output)
+            outcome = await self._run(plan, handler, call, output)
             if outcome.state.is_failure:
                 return FAILED
             if not output.total:
@@ -97,18 +99,29 @@ class QueryHandlers:
             await self._count(run())
         return outcome
 
-    async def _run(self, handler: ScriptHandler, call: Invocation, output: Tail) -> QueryOutcome:
+    async def _run(
+        self, plan: Plan, handler: ScriptHandler, call: Invocation, output: Tail
+    ) -> QueryOutcome:
         """Run a program. Its outcome is `NO_ANSWER` if it succeeds."""
         subject = "event", f"{call.kind}:{call.name}" if call.name else call.kind
         env = call.environment(self._cluster.local_member())
         clock = asyncio.get_running_loop().time
         ends_at = clock() + (handler.timeout or inf)
         try:
-            receipt = await run_logged(
-                subject, handler.args, output, call.stdin, env, timeout=handler.timeout
-            )
+            with run_note(plan, [call.name], is_fired=False) as note:
+                noting = note.beginning_with(nullcontext)
+                receipt = await run_logged(
+                    subject,
+                    handler.args,
+                    output,
+                    call.stdin,
+                    env,
+                    timeout=handler.timeout,
+                    noting=noting,
+                )
         except NotStartedError:
             return QueryOutcome(QueryState.NOT_STARTED)
+        note_receipt(note, receipt)
         if receipt.state.is_good:
             return QueryOutcome(QueryState.NO_ANSWER)
         if receipt.exit is not None:

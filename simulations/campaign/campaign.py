@@ -197,7 +197,7 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
 
 def is_from_campaign(plan: Plan) -> bool:
     """Whether `plan_of` made this plan, of which steps may have been removed."""
-    has_expectations = any(step.has_verdicts for step in plan.steps)
+    has_expectations = any(step.has_verdicts or step.when for step in plan.steps)
     is_named_so = re.fullmatch(r"seed -?\d+", plan.name) is not None
     is_edited = has_expectations or plan.is_baseline or plan.joined
     return is_named_so and plan.allow_no_effect and not is_edited

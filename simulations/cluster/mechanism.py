@@ -26,7 +26,7 @@ lazy from simulations.plans.plan import Plan, Step
 
 __all__ = ["beyond_own_sockets", "router_for"]
 
-_COMMON_FIELDS: Final = ("at", "do", "label", "nodes", "allow_no_packets")
+_COMMON_FIELDS: Final = ("at", "do", "label", "when", "nodes", "allow_no_packets")
 _FIELDS_ON_OWN_SOCKETS: Final = {
     "partition": ("to", "seconds"),
     "cut": ("to", "seconds", "udp_only"),
@@ -129,7 +129,7 @@ def _is_refused_beside_cuts(step: Step) -> bool:
     for a step to blame, and names the combination afterwards: "steps[2]: cut in a plan with
     programs or commands".
     """
-    return bool(step.command or step.nodes_from or step.program) or step.do == "plaintext"
+    return bool(step.uses_command or step.program) or step.do == "plaintext"
 
 
 def _not_allowed(step: Step) -> str:

@@ -113,6 +113,11 @@ class Observer:
         """Wait until an agent's view or events may have changed."""
         await self._changes.setdefault(name, asyncio.Event()).wait()
 
+    def notify_all(self) -> None:
+        """End every `change_at`."""
+        for name in list(self._changes):
+            self._notify(name)
+
     def _notify(self, name: str) -> None:
         if change := self._changes.pop(name, None):
             change.set()

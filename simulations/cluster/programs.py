@@ -73,6 +73,7 @@ def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
         where = step_place(number, step.label)
         yield f"{where}.command", step.command, step.program
         yield f"{where}.nodes_from", step.nodes_from, step.program
+        yield f"{where}.when.command", step.when.command if step.when else (), step.program
 
 
 class NodeProgram:

@@ -7,6 +7,7 @@ from typing import Final
 
 from gossip.errors import ConfigError
 from simulations.campaign.faults import refuse_commands, refuse_selective_fires
+from simulations.cluster.agent_tags import check_tags
 from simulations.cluster.faults import check_datacenters
 from simulations.plans.plan import PlanError
 from simulations.plans.tuning import agent_keys
@@ -37,6 +38,7 @@ def check_virtual(plan: Plan) -> None:
                 f"steps[{number}]: with datacenters, {what} cannot run in virtual time, "
                 f"because {reason}: use `gossip simulate cluster --plan FILE`"
             )
+    check_tags(plan)
     _check_agent_settings(plan)
 
 
@@ -44,7 +46,8 @@ def _check_agent_settings(plan: Plan) -> None:
     """Let a server read the settings. It has rules of its own, beyond those of a plan."""
     with TemporaryDirectory(prefix="gossip-") as folder:
         file = Path(folder, "settings.json")
-        file.write_text(json.dumps(agent_keys(plan.settings, plan.wan_settings)))
+        tags = plan.tags_on(plan.server_names[0], plan.settings.get("tags", {}))
+        file.write_text(json.dumps(agent_keys(plan.settings | {"tags": tags}, plan.wan_settings)))
         flags = ["-node=server", "-server", "-bind=127.0.0.1", f"-data-dir={folder}"]
         try:
             config_from_flags([*flags, f"-config-file={file}"])

@@ -17,9 +17,13 @@ from simulations.plans.steps import count_in, datacenter_of, datacenters_in, nam
 lazy from simulations.plans.plan import Step
 lazy from simulations.world.network import Weather
 
-__all__ = ["CUTS", "ActiveFaults", "Fault", "shortfall"]
+__all__ = ["CUTS", "UNTIL_HEALED", "ActiveFaults", "Fault", "shortfall"]
 
 CUTS = ("cut", "partition")
+UNTIL_HEALED = frozenset(
+    {*CUTS, "loss", "duplicate", "reorder", "delay", "slow", "disk_full", "seed_name"}
+)
+"""Faults that last until a heal if they have no duration."""
 
 
 @dataclass(eq=False, slots=True)

@@ -2,7 +2,7 @@
 
 The steps are followed in order, with what is known of each node: it runs, it is stopped, or either
 may be true, as after ``kill random:1``. Likewise, a node has one of several possible sets of tags.
-Whatever depends on chance or timing is left to the run.
+Whatever depends on chance or timing is left to the run, and a step with ``when`` may begin at any later time.
 The same knowledge keeps the faults of ``[chaos]`` out of the way of the plan's own steps.
 """
 
@@ -19,6 +19,7 @@ from simulations.plans.steps import (
     count_in,
     datacenters_in,
     has_tags,
+    is_counted,
     names_in,
     select,
     tag_in,
@@ -27,7 +28,7 @@ from simulations.plans.steps import (
 lazy from simulations.plans.chaos import DrawnFault, Spared
 lazy from simulations.plans.plan import Plan, Step
 
-__all__ = ["check_effects", "faults_of", "with_faults"]
+__all__ = ["check_effects", "faults_of", "takes_stopped_nodes", "with_faults"]
 
 _ALSO_STOPPED: Final = frozenset(
     {
@@ -102,6 +103,7 @@ def _program_stopped(plan: Plan, program: str) -> Iterator[Spared]:
                     step.at
                     for step in restarts
                     if step.at > kill.at
+                    and not (step.when or kill.when)
                     and (step.nodes == "all" or name in _named(plan, step.nodes))
                 ]
                 yield name, kill.at, min(starts, default=inf) + START_TIME
@@ -118,7 +120,8 @@ def _spared(plan: Plan) -> Iterator[Spared]:
     """Yield when the plan's own steps need a node to run, or may have stopped it."""
     nodes, steps = _Nodes(plan), sorted(plan.steps, key=lambda step: step.at)
     for number, step in enumerate(steps, 1):
-        yield from ((name, step.at, step.at + START_TIME) for name in nodes.needed_by(step))
+        last = step.when.deadline(step.at, plan.seconds) + step.when.delay if step.when else step.at
+        yield from ((name, step.at, last + START_TIME) for name in nodes.needed_by(step))
         nodes.apply(step)
         until = steps[number].at + START_TIME if number < len(steps) else inf
         yield from ((name, step.at, until) for name in nodes.maybe_stopped())
@@ -142,11 +145,17 @@ class _Nodes:
         self._killed_programs: set[str] = set()
         self._tags: dict[str, list[Mapping[str, str]]] = {}
         """The possible tags of each node that a ``tags`` step may have selected."""
+        self._unsettled: set[str] = set()
+        """The nodes that a waiting step may start or stop at any time."""
+        self._late_tags: dict[str, list[Mapping[str, str]]] = {}
+        """The tags that a waiting step may set at any time."""
 
     def objection(self, step: Step) -> str:
         """Say why a step is certain to miss its nodes. Empty if it may work."""
         if step.revives_program and step.program in self._killed_programs:
             return ""
+        if step.when:
+            return self._objection_to_waiting(step)
         for key, selector, found in self._selections(step):
             if not found.possible:
                 reason = "no node is stopped" if _is_dead(selector) else "none is running"
@@ -164,8 +173,41 @@ class _Nodes:
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
         return ""
 
+    def _objection_to_waiting(self, step: Step) -> str:
+        """Only the selection of its nodes is known, because that happens at its ``at``."""
+        if not (is_counted(step.nodes) or tag_in(step.nodes)):
+            return ""
+        found = len(self._select(step.nodes, step.program, step.pool).possible)
+        if found >= count_in(step.nodes):
+            return ""
+        return (
+            f"nodes = {step.nodes!r} can select at most {found} at {step.at:g} s. "
+            "A step that waits selects its nodes at its at"
+        )
+
     def apply(self, step: Step) -> None:
         """Note which nodes a step starts or stops, or whose tags it sets."""
+        if step.when:
+            self._apply_waiting(step)
+        else:
+            self._apply_now(step)
+        self._runs |= dict.fromkeys(sorted(self._unsettled))
+
+    def _apply_waiting(self, step: Step) -> None:
+        names = (
+            {*names_in(step.nodes), *self._targets(step).possible}
+            if step.nodes or step.nodes_from
+            else set()
+        )
+        if step.do == "tags":
+            for name in names:
+                self._late_tags.setdefault(name, []).append(step.tags)
+        elif step.do == "kill" and step.program:
+            self._killed_programs.add(step.program)
+        elif step.do in {"join", "kill", "restart", "leave", "reuse_address"} and not step.program:
+            self._unsettled |= names
+
+    def _apply_now(self, step: Step) -> None:
         if step.do == "join":
             self._runs |= dict.fromkeys(step.names(), True)
         elif step.do == "tags":
@@ -244,7 +286,10 @@ class _Nodes:
         return _Selection(set(), set(possible))
 
     def _possible_tags(self, name: str) -> list[Mapping[str, str]]:
-        return self._tags.get(name, [self._plan.settings.get("tags", {})])
+        given = self._tags.get(name, [self._plan.settings.get("tags", {})])
+        given = [*given, *self._late_tags.get(name, ())]
+        # The gossip core has no servers, so there every node takes a role.
+        return [*given, *(own for one in given if (own := self._plan.tags_on(name, one)) != one)]
 
     def _with_tags(self, wanted: Mapping[str, str], names: Iterable[str]) -> _Selection:
         found = _Selection(set(), set())
@@ -264,7 +309,7 @@ class _Nodes:
         inside = self._targets(step)
         everybody = set(self._runs)
         end = step.at + (step.seconds or inf)
-        during = [other for other in self._plan.steps if step.at <= other.at <= end]
+        during = [other for other in self._plan.steps if other.when or step.at <= other.at <= end]
         if any(other.do == "join" for other in during):
             return False
         restarts = any(other.do == "restart" and not other.program for other in during)
@@ -272,6 +317,11 @@ class _Nodes:
         if running <= inside.certain or (step.nodes == "all" and not restarts):
             return True
         return not step.to and not running & inside.possible
+
+
+def takes_stopped_nodes(step: Step) -> bool:
+    """Whether ``dc:`` and ``tag:`` in a step's ``nodes`` also select stopped nodes."""
+    return not (step.has_verdicts or _needs_running(step))
 
 
 def _is_dead(selector: str) -> bool:

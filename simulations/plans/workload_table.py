@@ -41,6 +41,10 @@ def default_seconds(steps: Sequence[Step], chaos: Mapping[str, Any] | None, usua
     Chaos without ``until`` lasts as long as the plan, which then has the `usual` duration.
     """
     ends = [step.at + step.lasting + RECOVERY for step in steps]
+    for step in steps:
+        if step.when:  # its start is unknown
+            deadline = step.when.deadline(step.at, max(usual, step.at))
+            ends.append(deadline + step.when.delay + step.lasting + RECOVERY)
     if chaos is not None and "until" in chaos:
         ends.append(parse_seconds(chaos["until"], "chaos.until") + RECOVERY)
     elif chaos is not None:

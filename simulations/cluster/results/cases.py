@@ -133,7 +133,8 @@ def _expectations(plan: Plan, record: Record) -> Iterator[Case]:
         group = f"{step.display_name(number)} ({expected(step)})"
         verdicts = sorted(judged.get(number, ()), key=lambda v: v.node)
         if not verdicts:
-            yield Case(group, group, "skipped", f"the run ended before second {step.at:g}")
+            why = "it never began" if step.when else f"the run ended before second {step.at:g}"
+            yield Case(group, group, "skipped", why)
         unmet = 0
         for verdict in verdicts:
             case = _expectation(record, step, group, verdict, with_logs=unmet < WITH_LOGS)

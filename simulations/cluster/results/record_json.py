@@ -29,6 +29,7 @@ def record_json(record: Record) -> dict[str, Any]:
         "settled": settled(record),
         "stopped": record.stopped,
         "deeds": _deeds(record),
+        "waited": [{"step": step, "began": at} for step, at in sorted(record.starts.items())],
         "events": _events(record),
         "undelivered": undelivered(record),
         "queries": [{**asdict(one), "silent": silent(record, one)} for one in record.queries],
@@ -46,6 +47,7 @@ def record_json(record: Record) -> dict[str, Any]:
         "files": record.files,
         "expectations": expectations(record),
         "programs": [asdict(run) for run in record.runs],
+        "handler_runs": [run.to_dict() for run in record.handler_runs],
         "workload": record.workload.to_dict() if record.workload else None,
         "guests": sorted(record.guests),
         "logs": [

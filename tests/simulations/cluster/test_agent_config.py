@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from dataclasses import replace
 
 import pytest
 
@@ -199,3 +200,128 @@ def test_included_plan_deploys_to_its_zone_only(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     (event,) = json.loads((tmp_path / "out/report.json").read_text())["events"]
     assert (sorted(event["reached"]), event["missed"]) == (["node-003", "node-004"], [])
+
+
+@pytest.mark.parametrize(
+    ("watch", "keys", "error"),
+    [
+        ({"type": "checks"}, {}, r"watches\[0\] would never run: .* servers = 1"),
+        ({"type": "key", "key": "a", "datacenter": "prod"}, {"servers": 1}, "'prod', .* only dc1"),
+        ({"type": "nodes", "datacenter": "dc1"}, {"datacenters": {"east": 1}}, "only east"),
+    ],
+)
+def test_a_watch_that_cannot_run_is_refused(tmp_path, watch, keys, error):
+    with pytest.raises(PlanError, match=error):
+        check(plan_with(tmp_path, {"watches": [watch | {"handler": "true"}]}, **keys))
+
+
+@pytest.mark.parametrize(
+    ("watch", "keys"),
+    [
+        *(({"type": kind}, {}) for kind in ("members", "event", "query")),
+        ({"type": "checks", "datacenter": "dc1"}, {"servers": 1}),
+        ({"type": "nodes", "datacenter": "west"}, {"datacenters": {"east": 1, "west": 1}}),
+    ],
+)
+def test_a_watch_that_can_run_is_accepted(tmp_path, watch, keys):
+    check(plan_with(tmp_path, {"watches": [watch | {"handler": "true"}]}, **keys))
+
+
+def test_a_file_of_many_unknown_keys_gets_a_short_refusal(tmp_path):
+    with pytest.raises(PlanError, match="more mistakes") as refusal:
+        check(plan_with(tmp_path, {f"key{number}": 1 for number in range(10_000)}))
+
+    assert len(str(refusal.value).splitlines()) == 51
+
+
+def report_of(folder, config, *steps, **keys):
+    plan_with(folder, config, **{"nodes": 1, "seconds": 0.1, "steps": steps, **keys})
+    done = simulate(folder, "cluster", "plan.json")
+    assert done.returncode in {0, 1}, done.stderr
+    return json.loads((folder / "out/report.json").read_text())
+
+
+FIRE = {"at": 0, "do": "fire", "nodes": "node-000", "name": "deploy"}
+FAILS = "user:deploy=echo no room >&2; exit 3"
+HAS_ENDED = {"command": ["grep", "-q", "code=3", "out/node-000.log"], "within": 60}
+UNTIL_IT_HAS_ENDED = {"do": "tags", "nodes": "all", "tags": {"a": "b"}, "when": HAS_ENDED}
+
+
+def test_a_handler_that_fails_without_a_fault_fails_the_plan(tmp_path):
+    report = report_of(tmp_path, {"event_handlers": [FAILS]}, FIRE, UNTIL_IT_HAS_ENDED)
+
+    (problem,) = report["problems"]
+    assert problem.startswith("a handler failed without any fault on node-000. ")
+    assert problem.endswith("exit status 3: no room")
+    (run,) = report["handler_runs"]
+    assert (run["node"], run["event"], run["outcome"]) == ("node-000", "deploy", "failed")
+
+
+def test_a_handler_that_fails_after_a_fault_only_warns(tmp_path):
+    pause = {"at": 0, "do": "pause", "nodes": "all", "seconds": 0.01}
+    report = report_of(tmp_path, {"event_handlers": [FAILS]}, pause, FIRE, UNTIL_IT_HAS_ENDED)
+
+    assert report["passed"]
+    assert any(text.startswith("A handler failed on node-000") for text in report["warnings"])
+
+
+def test_what_never_ran_is_named_and_the_verdict_needs_no_log(tmp_path):
+    config = {
+        "log_level": "err",
+        "enable_local_script_checks": True,
+        "event_handlers": ["user:deploy=./deploy.sh", "touch handled"],
+        "watches": [{"type": "event", "name": "other", "args": ["true"]}],
+        "checks": [
+            {"name": "daily", "args": ["true"], "interval": "8760h"},
+            {"name": "gone", "args": ["sh", "-c", "./missing.sh"], "interval": "1s"},
+        ],
+    }
+    is_critical = "test -e handled && python has_result.py"
+    (tmp_path / "has_result.py").write_text(HAS_RESULT)
+    step = {
+        "at": 0,
+        "do": "expect",
+        "nodes": "all",
+        "command": ["sh", "-c", is_critical],
+        "within": 60,
+    }
+
+    report = report_of(tmp_path, config, step)
+
+    (problem,) = report["problems"]
+    assert problem.startswith("a check could not be started on node-000. The check 'gone' ")
+    assert sorted(text for text in report["warnings"] if "ran on no node" in text) == [
+        "The check 'daily' ran on no node.",
+        "The event handler for user:deploy to ./deploy.sh ran on no node.",
+        "The watch of event other to true ran on no node.",
+    ]
+
+
+HAS_RESULT = """
+import json, os, urllib.request
+checks = json.load(urllib.request.urlopen(f"http://{os.environ['CONSUL_HTTP_ADDR']}/v1/agent/checks"))
+assert checks["gone"]["Output"]
+"""
+
+
+def test_a_file_that_defines_nothing_warns(tmp_path):
+    report = report_of(tmp_path, {})
+
+    assert report["passed"]
+    assert any("defines no handler" in text for text in report["warnings"])
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("script", "unmet"), [("atomically", []), ("in-place", ["node-001"])])
+def test_included_plan_kills_a_node_during_its_deployment(tmp_path, script, unmet):
+    plan = Plan.find("kill-during-deploy")
+    config = plan.agent_config.with_name(f"deploy-{script}.hcl")
+    save_plan(replace(plan, agent_config=config), tmp_path / "plan.toml")
+
+    simulate(tmp_path, "cluster", "plan.toml")
+
+    report = json.loads((tmp_path / "out/report.json").read_text())
+    assert [one["node"] for one in report["expectations"] if not one["met"]] == unmet
+    assert (report["passed"], report["problems"]) == (not unmet, [])
+    runs = [run["outcome"] for run in report["handler_runs"] if run["node"] == "node-001"]
+    assert runs == ["interrupted", "succeeded"]

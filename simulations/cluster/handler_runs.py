@@ -1,0 +1,123 @@
+"""Read what the agents of a plan record about the runs of their handlers, watches and checks.
+
+See `agent.process.run_notes` for the files.
+"""
+
+import json
+from operator import attrgetter
+from typing import Any
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
+
+from simulations.cluster.results.outcomes import HandlerRun, Outcome
+lazy from simulations.cluster.host import Host
+lazy from simulations.cluster.results.record import Record
+
+__all__ = ["HandlerRuns"]
+
+VARIABLE = "GOSSIP_SIMULATED_RUNS"
+FILE = "runs.jsonl"
+"""In a node's folder, beside its data directory, so that no fault of the disk reaches it."""
+type _Fact = dict[str, Any]
+
+
+class _Notes:
+    """The file of one node, through all its starts."""
+
+    def __init__(self, path: Path) -> None:
+        self.definitions: dict[str, tuple[str, str]] = {}
+        """The kind and the name of each handler, watch and check, by key."""
+        self.running: dict[tuple[int, int], _Fact] = {}
+        """The runs without an end, by the agent's process ID and the run's number."""
+        self.ended: list[_Fact] = []
+        self._path = path
+        self._offset = 0
+
+    def read(self) -> None:
+        """Take the whole lines that have been added."""
+        try:
+            with self._path.open("rb") as file:
+                file.seek(self._offset)
+                lines = [line for line in file if line.endswith(b"\n")]
+        except FileNotFoundError:  # the agent has nothing to run
+            return
+        self._offset += sum(map(len, lines))
+        for fact in map(json.loads, lines):
+            if "run" not in fact:
+                self.definitions.setdefault(fact["key"], (fact["kind"], fact["name"]))
+            elif "ended" in fact:
+                self.running.pop(tuple(fact["run"]), None)
+                self.ended.append(fact)
+            else:
+                self.running[tuple(fact["run"])] = fact
+
+
+class HandlerRuns:
+    """The runs on all nodes. `folder` has a folder for each node."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._notes: dict[str, _Notes] = {}
+
+    def environment(self, node: str) -> dict[str, str]:
+        """Return the variable that makes a node's agent record its runs."""
+        return {VARIABLE: str(self._folder / node / FILE)}
+
+    def is_handling(self, host: Host, event: str) -> bool:
+        """Whether a handler or watch runs for an event of this name on a node now."""
+        process = host.agent.process
+        if not process.running:
+            return False
+        running = self._read(host.name).running.items()
+        return any(pid == process.pid and event in fact["events"] for (pid, _), fact in running)
+
+    def add_to(self, record: Record, begun: float) -> None:
+        """Fill `Record.handler_runs` and `Record.never_ran`, once no agent runs any more.
+
+        `begun` is the monotonic time of second 0.
+        """
+        names: dict[str, str] = {}
+        ran: set[str] = set()
+        for node in record.lives:
+            notes = self._read(node)
+            names |= {key: name for key, (_, name) in notes.definitions.items()}
+            facts = sorted([*notes.ended, *notes.running.values()], key=lambda fact: fact["began"])
+            ran.update(fact["key"] for fact in facts)
+            runs = (_run_of(fact, node, notes, record, begun) for fact in facts)
+            record.handler_runs += _without_repeated_checks(runs)
+        record.has_handlers = bool(names)
+        record.never_ran = [name for key, name in names.items() if key not in ran]
+
+    def _read(self, node: str) -> _Notes:
+        if node not in self._notes:
+            self._notes[node] = _Notes(self._folder / node / FILE)
+        self._notes[node].read()
+        return self._notes[node]
+
+
+def _run_of(fact: _Fact, node: str, notes: _Notes, record: Record, begun: float) -> HandlerRun:
+    kind, name = notes.definitions[fact["key"]]
+    began = max(fact["began"] - begun, 0.0)
+    if "ended" in fact:
+        ended, outcome = max(fact["ended"] - begun, 0.0), Outcome(fact["outcome"])
+    else:
+        life = max(
+            (one for one in record.lives[node] if one.began <= began), key=attrgetter("began")
+        )
+        outcome = Outcome.UNFINISHED if life.ended is None else Outcome.INTERRUPTED
+        ended = max(began, record.length if life.ended is None else life.ended)
+    events = tuple(fact["events"])
+    why = fact.get("why", "")
+    return HandlerRun(node, kind, name, events, fact["is_fired"], began, ended, outcome, why)
+
+
+def _without_repeated_checks(runs: Iterable[HandlerRun]) -> list[HandlerRun]:
+    """Keep the first run of a check on one node, and the first that could not start."""
+    seen = set()
+    kept = []
+    for run in runs:
+        sort = run.name, run.outcome is Outcome.NOT_STARTED
+        if run.kind != "check" or sort not in seen:
+            seen.add(sort)
+            kept.append(run)
+    return kept

@@ -1,0 +1,70 @@
+"""Judge the runs of the handlers, watches and checks of ``agent_config``.
+
+| what happened | result |
+| --- | --- |
+| a script could not be started | the plan fails, because it has tested nothing |
+| a handler of a user event failed before the first fault, and no step has a ``command`` | the plan fails |
+| any other handler or watch failed | a warning: a fault may be the reason, or a command may expect it |
+| a handler still ran at the end, or one never ran | a warning |
+| a fault ended a handler, or a check was critical | nothing |
+"""
+
+from math import inf
+lazy from collections.abc import Sequence
+
+from simulations.cluster.results.outcomes import Outcome
+from simulations.cluster.results.reach import listed
+from simulations.reports.text import shortened
+lazy from simulations.cluster.results.outcomes import HandlerRun
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
+
+__all__ = ["note_handler_failures"]
+
+MAX_QUOTED = 300
+"""Characters of the reason of a failure."""
+
+
+def note_handler_failures(plan: Plan, record: Record) -> None:
+    """Add the problems and warnings. Each names the nodes, and quotes the first failure."""
+    handlers = [run for run in record.handler_runs if run.kind != "check"]
+    checks = [run for run in record.handler_runs if run.kind == "check"]
+    for noun, runs in (("handler", handlers), ("check", checks)):
+        if not_started := [run for run in runs if run.outcome is Outcome.NOT_STARTED]:
+            record.problems.append(f"a {noun} could not be started on {_details(not_started)}")
+
+    calm_until = _calm_until(plan, record)
+    fatal: list[HandlerRun] = []
+    excused: list[HandlerRun] = []
+    for run in handlers:
+        if run.outcome is Outcome.FAILED and run.is_fired and run.ended < calm_until:
+            fatal.append(run)
+        elif run.outcome in {Outcome.FAILED, Outcome.NOT_REACHED}:
+            excused.append(run)
+    if fatal:
+        record.problems.append(f"a handler failed without any fault on {_details(fatal)}")
+    if excused:
+        record.warnings.append(f"A handler failed on {_details(excused)}")
+
+    if unfinished := {run.node for run in handlers if run.outcome is Outcome.UNFINISHED}:
+        record.warnings.append(
+            f"A handler was still running on {listed(unfinished)} when the plan ended. It was "
+            "killed, so its outcome is unknown. Raise the plan's seconds, or expect its result."
+        )
+    record.warnings += [f"The {name} ran on no node." for name in record.never_ran]
+    if not record.has_handlers:
+        record.warnings.append("The agent_config defines no handler, watch or check that can run.")
+
+
+def _calm_until(plan: Plan, record: Record) -> float:
+    """Return the second from which a handler may rightly fail."""
+    if any(step.command for step in plan.steps):
+        return -inf
+    return min((deed.at for deed in record.deeds if deed.is_fault), default=inf)
+
+
+def _details(runs: Sequence[HandlerRun]) -> str:
+    first = min(runs, key=lambda run: run.ended)
+    why = shortened(" ".join(first.why.split()), MAX_QUOTED)
+    nodes = listed({run.node for run in runs})
+    return f"{nodes}. The {first.name} on {first.node}, at {first.ended:.1f} s: {why}"

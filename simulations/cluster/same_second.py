@@ -1,0 +1,37 @@
+"""Tells which event an ``expect`` is about, if a plan fires one name several times.
+
+An ``expect`` without a ``payload`` means the ``fire`` of that name with the same ``at``, if there is one
+and it is for the node. Otherwise any event of that name meets it. So if a plan fires ``deploy`` at seconds
+1 and 5, the first event does not meet an expectation of second 5, but it meets one of second 6.
+Of several fires with that ``at``, it means those that have its own ``when``, if any do.
+"""
+
+lazy from collections.abc import Collection
+
+lazy from simulations.cluster.results.record import Record
+lazy from simulations.plans.plan import Plan
+
+__all__ = ["SameSecond"]
+
+
+class SameSecond:
+    """The ``fire`` steps of a plan, and the events that they have fired so far."""
+
+    def __init__(self, plan: Plan, record: Record) -> None:
+        self._plan = plan
+        self._record = record
+        self._fires: dict[tuple[str, float], list[int]] = {}
+        for number, step in enumerate(plan.steps):
+            if step.do == "fire":
+                self._fires.setdefault((step.name, step.at), []).append(number)
+
+    def fires_of(self, number: int) -> list[int]:
+        """Return the indexes of the ``fire`` steps that the expectation with this index can mean."""
+        step = self._plan.steps[number]
+        fires = [] if step.payload else self._fires.get((step.event, step.at), [])
+        return [one for one in fires if self._plan.steps[one].when == step.when] or fires
+
+    def has_arrived(self, fires: Collection[int], node: str) -> bool:
+        """Whether an event of one of these steps has reached a node."""
+        by_step = self._record.events_by_step
+        return any(node in event.arrived for fire in fires for event in by_step.get(fire, ()))

@@ -1,10 +1,7 @@
 """Posts to Alertmanager without asking other agents, because it merges equal alerts.
 
 An agent that joined after a failure did not see its cause. So it reads the existing alert first,
-and keeps the reason that a witness gave. It may also group the failures differently, and so it posts
-nothing about members that other alerts name. If those alerts expire, it takes over.
-
-A ``Retry-After`` makes only this agent wait.
+and keeps the reason that a witness gave. A ``Retry-After`` makes only this agent wait.
 
 Alertmanager notifies only of new labels, and not of new annotations. So an incident that gains
 members gets a further alert, with its extent in the label ``grown_to``. All end together.
@@ -16,12 +13,7 @@ from functools import partial
 from math import inf
 from typing import Any, NamedTuple
 
-from agent.monitoring.notifications.alertmanager import (
-    AlertClient,
-    FailureAlert,
-    annotations_at,
-    failure_alerts,
-)
+from agent.monitoring.notifications.alertmanager import AlertClient, annotations_at
 from agent.monitoring.notifications.bodies import alert
 from agent.monitoring.notifications.growth import GROWTH_INTERVAL
 from agent.monitoring.notifications.outbox import Outbox, Sender
@@ -56,7 +48,6 @@ class AlertOutbox(Outbox):
         self._client = AlertClient()
         self._texts: dict[str, dict[str, str]] = {}  # annotations by incident ID
         self._members: dict[str, str] = {}  # the label `member` of each alert in the last post
-        self._left: set[str] = set()  # the IDs of the incidents that other alerts cover
         self._extents: dict[str, _Extents] = {}  # by incident ID
         self._growth_due_at = inf  # of the first growth that has come too soon
 
@@ -70,15 +61,10 @@ class AlertOutbox(Outbox):
     async def _attempt(self) -> None:
         self._growth_due_at = inf
         await self._verify(self._due())
-        await self._find_covered()
-        for message in self._due():
-            if message.incident.id in self._left:
-                self._remove(message)
         sent = self._due()
         put_off = {message.incident.id for message in self.queue if message not in sent}
         ended = [message.incident for message in sent if not message.is_open]
-        skipped = put_off | self._left
-        lasting = [incident for incident in self._tracker.current() if incident.id not in skipped]
+        lasting = [incident for incident in self._tracker.current() if incident.id not in put_off]
         newest = {incident.id: incident for incident in (*ended, *lasting)}
         known = newest.keys() | put_off
         self._extents = {key: one for key, one in self._extents.items() if key in known}
@@ -92,26 +78,6 @@ class AlertOutbox(Outbox):
         if await self._post(send, sent):
             for incident in ended:
                 self._extents.pop(incident.id, None)  # the ID can recur
-
-    async def _find_covered(self) -> None:
-        """Update `_left`. An incident that has ended stays in it until its message is removed."""
-        late = [
-            one
-            for one in self._tracker.current()
-            if one.down and (not one.is_witnessed or self._tracker.dated_late_by(one))
-        ]
-        found = await failure_alerts(self.receiver) if late else []
-        self._left &= {message.incident.id for message in self.queue if not message.is_open}
-        self._left.update(one.id for one in late if self._is_covered(one, found))
-
-    def _is_covered(self, incident: Incident, found: list[FailureAlert]) -> bool:
-        """Tell whether an incident has no alert of its own, and others name all that are down."""
-        body = alert(incident, self._sender.config, self.receiver, self._tracker.now(), 0.0)
-        datacenter = body["labels"]["datacenter"]
-        own = FailureAlert(incident.id, incident.pool, datacenter, body["annotations"]["members"])
-        others = [one for one in found if (one.pool, one.datacenter) == (own.pool, datacenter)]
-        named = {name for one in others for name in one.names}
-        return own not in others and named.issuperset(incident.down)
 
     async def _keep_witnesses_texts(self, lasting: list[Incident]) -> None:
         """Alertmanager shows the texts of the last post, so a newcomer repeats those it finds there."""

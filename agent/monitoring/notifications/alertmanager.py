@@ -7,8 +7,6 @@ slightly in its future, so that a resolved alert would fire until its earlier ex
 
 import json
 import logging
-import re
-from typing import NamedTuple
 lazy from collections.abc import Callable
 
 from agent.logs.lines import Value
@@ -17,26 +15,12 @@ from agent.monitoring.notifications.posting import fetch, post
 lazy from agent.model.receivers import Receiver
 lazy from agent.monitoring.notifications.posting import Connected
 
-__all__ = ["AlertClient", "FailureAlert", "annotations_at", "failure_alerts"]
+__all__ = ["AlertClient", "annotations_at"]
 
 log = logging.getLogger(__name__)
 
 MAX_SKEW = 15.0
 """Seconds by which the clocks may differ unnoticed. A slow response alone makes up to 10."""
-
-
-class FailureAlert(NamedTuple):
-    """An alert of the kind `failed`. `members` is its annotation, such as "a, b and c"."""
-
-    id: str
-    pool: str
-    datacenter: str
-    members: str
-
-    @property
-    def names(self) -> list[str]:
-        """The names in `members`. One that contains a comma or the word "and" is not found."""
-        return re.split(", | and ", self.members)
 
 
 class AlertClient:
@@ -74,23 +58,6 @@ class AlertClient:
             )
         if is_new or (resolves and lead < used):
             await post(receiver, alerts(lead))
-
-
-async def failure_alerts(receiver: Receiver) -> list[FailureAlert]:
-    """Return the open alerts about failed members; none if Alertmanager does not say."""
-    try:
-        alerts = json.loads((await fetch(receiver, filter='kind="failed"')).body)
-        return [
-            FailureAlert(
-                str(one["labels"]["id"]),
-                str(one["labels"]["pool"]),
-                str(one["labels"]["datacenter"]),
-                str(one["annotations"]["members"]),
-            )
-            for one in alerts
-        ]
-    except PostError, ValueError, LookupError, TypeError, RecursionError:
-        return []
 
 
 async def annotations_at(receiver: Receiver, incident_id: str) -> dict[str, str]:

@@ -69,12 +69,6 @@ class Rounds:
         if open_round := self.open_round(incident_id):
             self._election.note_number(_posted_key(incident_id), open_round)
 
-    def is_own(self, incident_id: str) -> bool:
-        """Tell whether this agent has posted the `open` of the round that awaits its end."""
-        return self._election.numbers.get(_posted_key(incident_id), 0) == self.open_round(
-            incident_id
-        )
-
     def is_over(self, incident_id: str, number: int) -> bool:
         """Return True if the counters prove that the `resolved` of round `number` was delivered.
 

@@ -73,7 +73,7 @@ def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
 
 
 def _incident_data(incident: Incident) -> dict[str, Any]:
-    return {key: value for key, value in asdict(incident).items() if key not in {"spans", "down"}}
+    return {key: value for key, value in asdict(incident).items() if key != "spans"}
 
 
 def _stored(values: Any) -> Stored:
@@ -104,7 +104,6 @@ def _incident(values: Any) -> Incident:
         unreachable=tuple(map(str, values.get("unreachable", ()))),
         is_witnessed=bool(values.get("is_witnessed", True)),
         spans=(),
-        down=(),
         **{name: str(values[name]) for name in ("id", "pool", "text", "reason", "next")},
     )
 

@@ -7,8 +7,6 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from agent.model.receivers import Format, Receiver
-from agent.monitoring.notifications.alertmanager import failure_alerts
 from simulations.local import wait
 from simulations.local.ports import Ports
 from tests.support.alertmanager import alertmanagers
@@ -74,8 +72,7 @@ async def test_a_kill_of_the_sender_and_a_restart_of_the_observer(start, tmp_pat
 
         def knows(count):
             (state,) = json.loads(file.read_text())["Outboxes"].values()
-            # Each `open` has a key, and so has the failure that it names.
-            return len(state["Delivered"]) == 2 * count and not state["Waiting"]
+            return len(state["Delivered"]) == count and not state["Waiting"]
 
         await eventually(lambda: knows(1), "the announcement")
         await sender.process.kill()
@@ -133,8 +130,6 @@ async def test_alertmanager_is_added_by_a_reload_and_merges_the_agents_alerts(st
         await eventually(all_posted, "both agents' alerts")
         (alert,) = await alerts()
         assert (alert["labels"]["kind"], alert["annotations"]["members"]) == ("failed", "db")
-        found = await failure_alerts(Receiver(f"{manager.url}/api/v2/alerts", Format.ALERTMANAGER))
-        assert [(one.id, one.names) for one in found] == [(alert["labels"]["id"], ["db"])]
 
         await revive(db, one)
         await eventually(has_ended, "the end of the alert")

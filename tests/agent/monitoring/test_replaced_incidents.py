@@ -70,5 +70,7 @@ async def test_a_group_ends_when_its_last_member_is_replaced(site):
         await site.start(host, WEB)
     await site.start("c", WEB, name="c2")
 
-    assert await site.told(REPLACED_AFTER + 60) == ["open c d e f", "resolved c d e f"]
-    assert ", and c was replaced after 5 m " in site.chat.bodies[-1]["text"]
+    told = await site.told(REPLACED_AFTER + 60)
+    end = site.chat.bodies[told.index("resolved c d e f")]
+    assert ", and c was replaced after 5 m " in end["text"]
+    assert site.manager.firing() == []

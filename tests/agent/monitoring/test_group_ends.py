@@ -1,4 +1,4 @@
-"""A member that is still down pages nobody again, however an agent groups the failures."""
+"""The end of a group gives each member its own length, and leaves no dead member without an alarm."""
 
 import asyncio
 import re
@@ -16,8 +16,6 @@ pytestmark = pytest.mark.slow
 
 virtual_time = pytest.mark.virtual_time
 
-OPEN, RESOLVED = "open c d e f", "resolved c d e f"
-
 
 @pytest.fixture
 async def site(tmp_path, monkeypatch):
@@ -25,17 +23,15 @@ async def site(tmp_path, monkeypatch):
         yield site
 
 
-@pytest.mark.parametrize("order", ["cdef", "fcde"])  # c alone would have the ID of the group
 @virtual_time
-async def test_a_group_that_returns_one_by_one_has_one_alarm_and_one_end(site, order):
+async def test_the_end_of_a_group_agrees_with_the_history(site):
     await site.kill(*"cdef")
-    for host in order:
-        assert await site.told() == [OPEN]
+    for host in "cdef":
+        await site.told()
         await site.start(host)
+    await site.told()
 
-    assert await site.told() == [OPEN, RESOLVED]
-    assert (site.manager.pages, site.manager.firing()) == (["c, d, e and f"], [])
-    end = site.chat.bodies[-1]
+    (end,) = (one for one in site.chat.bodies if one["ending"] and len(one["members"]) == 4)
     (entry,) = await site.history(end["sender"])
     lengths = re.findall(r"(\d[\d ms]+) \((\w)\)", end["text"])
     assert {name: length for length, name in lengths} == {
@@ -46,15 +42,6 @@ async def test_a_group_that_returns_one_by_one_has_one_alarm_and_one_end(site, o
 def length_of(span):
     length = datetime.fromisoformat(span["End"]) - datetime.fromisoformat(span["Start"])
     return lasted(length.total_seconds())
-
-
-@virtual_time
-async def test_a_member_that_was_paused_repeats_no_failure_of_its_group(site):
-    await site.kill(*"cde")
-    site.loop.machine_called("f").pause(60)
-
-    assert await site.told(200) == [OPEN]
-    assert site.manager.pages == ["c, d, e and f"]
 
 
 @virtual_time
@@ -69,39 +56,30 @@ async def test_an_agent_that_slept_through_a_crash_does_not_claim_to_know_its_le
     assert "c is back after at least 2 m " in site.chat.bodies[-1]["text"]
 
 
+def in_open_alarms(site):
+    last = {one["id"]: one for one in site.chat.bodies}
+    return {name for one in last.values() if one["state"] == "open" for name in one["members"]}
+
+
+@pytest.mark.parametrize(
+    ("story", "dead"),
+    [
+        ("-c -d -e -f 100 +f 100 -f 100 +c +d +e 200 -d 120 +f", "d"),
+        ("-d -i -h -e 100 +d 30 -d 5 +e 235 +d", "hi"),
+    ],
+    ids=["a late end of a first outage", "the member that gave the group its ID returns"],
+)
 @virtual_time
-async def test_a_newcomer_does_not_report_separate_failures_again_as_a_group(site):
-    for host in "cdef":
-        await site.kill(host)
-        await asyncio.sleep(40)
-    await site.start("j")
-    await site.told()
-    await site.start("c")
+async def test_every_dead_member_keeps_an_open_alarm(site, story, dead):
+    for word in story.split():
+        if word.isdecimal():
+            await asyncio.sleep(int(word))
+        else:
+            await (site.start if word[0] == "+" else site.kill)(word[1])
 
-    assert await site.told() == ["open c", "open d", "open e", "open f", "resolved c"]
-    assert site.manager.pages == list("cdef")
+    await site.told(400)
 
-
-@virtual_time
-async def test_a_second_failure_of_a_member_of_an_open_group_is_reported(site):
-    await site.kill(*"cdef")
-    await site.told()
-    await site.start("d")
-    await site.told()
-    await site.kill("d")
-
-    assert await site.told() == [OPEN, "open d"]
-    assert site.manager.pages == ["c, d, e and f", "d"]
-
-
-@virtual_time
-async def test_a_returned_member_reports_the_rest_if_the_witnesses_could_not(site):
-    site.chat.status = lambda body: 200 if body["sender"] == "c" else 503
-    await site.kill(*"cdef")
-    await site.told()
-    await site.start("c")
-
-    assert sorted(await site.told(400)) == ["open d", "open e", "open f"]
+    assert in_open_alarms(site) == set(dead)
 
 
 def ended(ends, **more):

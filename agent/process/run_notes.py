@@ -2,7 +2,7 @@
 
 The simulator names a file in `VARIABLE`, and the agent appends one line of JSON for each fact:
 
-    {"key": "9f3c", "kind": "handler", "name": "event handler for user:deploy to ./deploy.sh"}
+    {"key": "9f3c", "kind": "handler", "name": "event handler for user:deploy to ./deploy.sh", ...}
     {"key": "9f3c", "run": [4711, 1], "began": 52.1, "events": ["deploy"], "is_fired": true}
     {"key": "9f3c", "run": [4711, 1], "began": 52.1, ..., "ended": 53.4, "outcome": "failed", "why": "..."}
 
@@ -53,9 +53,12 @@ def _append(fact: dict[str, object]) -> None:
         os.write(file, json.dumps(fact).encode() + b"\n")
 
 
-def note_definition(key: str, kind: str, name: str) -> None:
-    """Record that a ``handler``, ``watch`` or ``check`` exists. Its runs have the same `key`."""
-    _append({"key": key, "kind": kind, "name": name})
+def note_definition(key: str, kind: str, name: str, *, is_for_events: bool = False) -> None:
+    """Record that a ``handler``, ``watch`` or ``check`` exists. Its runs have the same `key`.
+
+    A watch that `is_for_events` also runs once without any, which tests little.
+    """
+    _append({"key": key, "kind": kind, "name": name, "is_for_events": is_for_events})
 
 
 class RunNote:

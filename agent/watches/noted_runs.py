@@ -16,7 +16,8 @@ def note_plan(plan: Plan) -> None:
     """Record that a watch or handler exists."""
     if is_noting():
         name = f"watch of {describe(plan)}" if plan.kind == EVENT else describe(plan)
-        note_definition(_key(plan), "handler" if plan.filters else "watch", name)
+        kind = "handler" if plan.filters else "watch"
+        note_definition(_key(plan), kind, name, is_for_events=plan.kind == EVENT)
 
 
 def run_note(plan: Plan, events: Sequence[str], *, is_fired: bool) -> RunNote:

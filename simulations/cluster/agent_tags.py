@@ -13,6 +13,9 @@ lazy from simulations.plans.plan import Plan
 
 __all__ = ["check_tags"]
 
+_NOT_SERFS = {"datacenter": "dc1"}
+"""A file with nothing but tags would be read as Serf's, which reserves fewer of them."""
+
 
 def check_tags(plan: Plan) -> None:
     """Raise PlanError for the first reserved tag, or for a role that only servers would get."""
@@ -31,7 +34,7 @@ def check_tags(plan: Plan) -> None:
             raise PlanError(
                 f"{where}: only a client can have a role, and {server} is a server{advice}"
             )
-        if tags and (text := json.dumps(tag_keys(tags))) not in checked:
+        if tags and (text := json.dumps(_NOT_SERFS | tag_keys(tags))) not in checked:
             checked.add(text)
             try:
                 load_client(text.encode(), ".json")

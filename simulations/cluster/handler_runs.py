@@ -4,7 +4,7 @@ See `agent.process.run_notes` for the files.
 """
 
 import json
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any
 lazy from collections.abc import Iterable
 lazy from pathlib import Path
@@ -25,8 +25,8 @@ class _Notes:
     """The file of one node, through all its starts."""
 
     def __init__(self, path: Path) -> None:
-        self.definitions: dict[str, tuple[str, str]] = {}
-        """The kind and the name of each handler, watch and check, by key."""
+        self.definitions: dict[str, _Fact] = {}
+        """The handlers, watches and checks, by key."""
         self.running: dict[tuple[int, int], _Fact] = {}
         """The runs without an end, by the agent's process ID and the run's number."""
         self.ended: list[_Fact] = []
@@ -44,7 +44,7 @@ class _Notes:
         self._offset += sum(map(len, lines))
         for fact in map(json.loads, lines):
             if "run" not in fact:
-                self.definitions.setdefault(fact["key"], (fact["kind"], fact["name"]))
+                self.definitions.setdefault(fact["key"], fact)
             elif "ended" in fact:
                 self.running.pop(tuple(fact["run"]), None)
                 self.ended.append(fact)
@@ -76,17 +76,20 @@ class HandlerRuns:
 
         `begun` is the monotonic time of second 0.
         """
-        names: dict[str, str] = {}
+        defined: dict[str, _Fact] = {}
         ran: set[str] = set()
         for node in record.lives:
             notes = self._read(node)
-            names |= {key: name for key, (_, name) in notes.definitions.items()}
+            defined |= notes.definitions
             facts = sorted([*notes.ended, *notes.running.values()], key=lambda fact: fact["began"])
-            ran.update(fact["key"] for fact in facts)
+            for fact in facts:
+                if fact["events"] or not defined[fact["key"]]["is_for_events"]:
+                    ran.add(fact["key"])
             runs = (_run_of(fact, node, notes, record, begun) for fact in facts)
             record.handler_runs += _without_repeated_checks(runs)
-        record.has_handlers = bool(names)
-        record.never_ran = [name for key, name in names.items() if key not in ran]
+        record.has_handlers = bool(defined)
+        idle = (one for key, one in defined.items() if key not in ran)
+        record.never_ran = [(one["name"], one["is_for_events"]) for one in idle]
 
     def _read(self, node: str) -> _Notes:
         if node not in self._notes:
@@ -96,7 +99,7 @@ class HandlerRuns:
 
 
 def _run_of(fact: _Fact, node: str, notes: _Notes, record: Record, begun: float) -> HandlerRun:
-    kind, name = notes.definitions[fact["key"]]
+    kind, name = itemgetter("kind", "name")(notes.definitions[fact["key"]])
     began = max(fact["began"] - begun, 0.0)
     if "ended" in fact:
         ended, outcome = max(fact["ended"] - begun, 0.0), Outcome(fact["outcome"])

@@ -5,6 +5,7 @@ watches = [{
   name = "deploy"
   idempotent = true # otherwise the agent does not repeat an interrupted run
   handler = <<SCRIPT
+test -n "$GOSSIP_EVENT_ID" || exit 0 # the first run of a watch has no event
 release="$GOSSIP_SHARED/$GOSSIP_NODE"
 test -d "$release" && exit
 rm -rf "$release.new"

@@ -51,7 +51,8 @@ def note_handler_failures(plan: Plan, record: Record) -> None:
             f"A handler was still running on {listed(unfinished)} when the plan ended. It was "
             "killed, so its outcome is unknown. Raise the plan's seconds, or expect its result."
         )
-    record.warnings += [f"The {name} ran on no node." for name in record.never_ran]
+    for name, is_for_events in record.never_ran:
+        record.warnings.append(f"The {name} ran on no node{' for an event' * is_for_events}.")
     if not record.has_handlers:
         record.warnings.append("The agent_config defines no handler, watch or check that can run.")
 

@@ -3,11 +3,12 @@
 import json
 import subprocess
 from dataclasses import replace
+from itertools import batched
 
 import pytest
 
 from agent.config.layers import ALL_KEYS
-from simulations.cluster.agent_config import ALLOWED
+from simulations.cluster.agent_config import ALLOWED, MAX_MISTAKES
 from simulations.cluster.faults import check
 from simulations.cluster.virtual_limits import check_virtual
 from simulations.local.keeper import status_of
@@ -37,11 +38,12 @@ def webhook(url):
 def test_every_other_key_of_the_agent_is_refused_by_name(tmp_path):
     others = {key.partition(".")[0] for key in ALL_KEYS}.difference(ALLOWED)
 
-    with pytest.raises(PlanError) as refusal:
-        check(plan_with(tmp_path, dict.fromkeys(others)))
-
     assert ALL_KEYS.issuperset(ALLOWED)
-    assert [key for key in others if f"remove {key}: " not in str(refusal.value)] == []
+    for keys in batched(others, MAX_MISTAKES, strict=False):
+        with pytest.raises(PlanError) as refusal:
+            check(plan_with(tmp_path, dict.fromkeys(keys)))
+
+        assert [key for key in keys if f"remove {key}: " not in str(refusal.value)] == []
 
 
 @pytest.mark.parametrize(
@@ -293,7 +295,7 @@ def test_what_never_ran_is_named_and_the_verdict_needs_no_log(tmp_path):
     assert sorted(text for text in report["warnings"] if "ran on no node" in text) == [
         "The check 'daily' ran on no node.",
         "The event handler for user:deploy to ./deploy.sh ran on no node.",
-        "The watch of event other to true ran on no node.",
+        "The watch of event other to true ran on no node for an event.",
     ]
 
 
@@ -323,5 +325,5 @@ def test_included_plan_kills_a_node_during_its_deployment(tmp_path, script, unme
     report = json.loads((tmp_path / "out/report.json").read_text())
     assert [one["node"] for one in report["expectations"] if not one["met"]] == unmet
     assert (report["passed"], report["problems"]) == (not unmet, [])
-    runs = [run["outcome"] for run in report["handler_runs"] if run["node"] == "node-001"]
-    assert runs == ["interrupted", "succeeded"]
+    runs = [run for run in report["handler_runs"] if run["node"] == "node-001" and run["event"]]
+    assert [run["outcome"] for run in runs] == ["interrupted", "succeeded"]

@@ -29,7 +29,7 @@ def core_plan(*steps, **keys):
 
 
 def agents_plan(*steps, **keys):
-    return Plan.parse({"datacenters": {"east": 3}, "seconds": 30, "steps": steps, **keys})
+    return Plan.parse({"datacenters": {"east": 3}, "seconds": 30, "steps": list(steps), **keys})
 
 
 @pytest.fixture(params=[core_plan, pytest.param(agents_plan, marks=pytest.mark.slow)])

@@ -11,7 +11,7 @@ test -d "$release" && exit
 rm -rf "$release.new"
 mkdir "$release.new"
 touch "$release.new/program"
-sleep 2
+sleep 4
 touch "$release.new/assets"
 mv "$release.new" "$release"
 SCRIPT

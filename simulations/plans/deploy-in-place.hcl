@@ -10,7 +10,7 @@ release="$GOSSIP_SHARED/$GOSSIP_NODE"
 test -d "$release" && exit
 mkdir "$release"
 touch "$release/program"
-sleep 2
+sleep 4
 touch "$release/assets"
 SCRIPT
 }]

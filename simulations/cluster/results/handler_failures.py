@@ -32,8 +32,11 @@ def note_handler_failures(plan: Plan, record: Record) -> None:
     for noun, runs in (("handler", handlers), ("check", checks)):
         if not_started := [run for run in runs if run.outcome is Outcome.NOT_STARTED]:
             record.problems.append(f"a {noun} could not be started on {_details(not_started)}")
+    _note_failed(handlers, _calm_until(plan, record), record)
+    _note_missing_outcomes(handlers, record)
 
-    calm_until = _calm_until(plan, record)
+
+def _note_failed(handlers: Sequence[HandlerRun], calm_until: float, record: Record) -> None:
     fatal: list[HandlerRun] = []
     excused: list[HandlerRun] = []
     for run in handlers:
@@ -46,6 +49,8 @@ def note_handler_failures(plan: Plan, record: Record) -> None:
     if excused:
         record.warnings.append(f"A handler failed on {_details(excused)}")
 
+
+def _note_missing_outcomes(handlers: Sequence[HandlerRun], record: Record) -> None:
     if unfinished := {run.node for run in handlers if run.outcome is Outcome.UNFINISHED}:
         record.warnings.append(
             f"A handler was still running on {listed(unfinished)} when the plan ended. It was "

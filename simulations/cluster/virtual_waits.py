@@ -22,7 +22,7 @@ __all__ = ["VirtualWaits"]
 @dataclass(slots=True)
 class _Wait:
     number: int
-    step: Step
+    step: "Step"
     selected: list[str]
     delay: float
 

@@ -136,11 +136,11 @@ async def test_the_request_has_consuls_defaults_and_the_configured_values() -> N
 
 async def test_long_and_endless_bodies_are_truncated() -> None:
     async with site(answer("200 OK", b"x" * 100_000 + b"end")) as web:
-        _, output, _ = await ask(web.url)
+        _, output, *_ = await ask(web.url)
         assert output.endswith("xend")
         assert len(output) < 4300
     async with site(answer("200 OK", b"x" * 2 * MAX_BODY)) as web:
-        status, output, _ = await ask(web.url)
+        status, output, *_ = await ask(web.url)
         assert status is Status.PASSING
         assert len(output) < 4300
 

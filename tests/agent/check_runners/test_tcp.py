@@ -54,7 +54,7 @@ async def test_an_invalid_host_name_is_critical() -> None:
 
     names = Empty()
     for host in ("a" * 64, "nonexistent.invalid"):
-        status, output, _ = await connect(f"{host}:1", 30, Dialer(names))
+        status, output, *_ = await connect(f"{host}:1", 30, Dialer(names))
         assert status is Status.CRITICAL
         assert output.startswith(f"dial tcp {host}:1: ")
     names.close()

@@ -87,7 +87,7 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is unknown; --help lists the actions"),
         ({"steps": [step(nodes="")]}, "steps[0]: kill needs nodes"),
         ({"steps": [step(rate=0.5)]}, "steps[0].rate does not apply to kill"),
-        ({"steps": [step(when=3)]}, "steps[0].when is unknown"),
+        ({"steps": [step(moment=3)]}, "steps[0].moment is unknown"),
         ({"steps": [step(at=99)]}, "steps[0].at 99 is after the plan's end at 60 s"),
         ({"steps": [step(at=-1)]}, "steps[0].at -1 is not between 0 and 60"),
         ({"steps": [step(at=float("nan"))]}, "steps[0].at nan is not between"),

@@ -46,7 +46,7 @@ async def test_no_shell_reads_the_arguments() -> None:
 
 async def test_long_output_keeps_its_tail() -> None:
     code = "import sys; sys.stdout.write('x' * 1_000_000 + 'end')"
-    _, output, _ = await run_script([sys.executable, "-c", code], LONG, Counter())
+    _, output, *_ = await run_script([sys.executable, "-c", code], LONG, Counter())
     assert output.startswith("Captured 4096 of 1000003 bytes\n...\nxxx")
     assert output.endswith("xend")
     assert len(output) < 4200
@@ -67,7 +67,7 @@ async def test_a_timeout_kills_the_group_and_keeps_the_output(tmp_path: Path) ->
     stats: Counter[str] = Counter()
     file = tmp_path / "pid"
     text = f"echo begun; (trap '' TERM; exec sleep 1000) & echo $! >{file}; wait"
-    status, output, _ = await run_script(["sh", "-c", text], 2, stats)
+    status, output, *_ = await run_script(["sh", "-c", text], 2, stats)
     assert (status, stats["timeouts"]) == (Status.CRITICAL, 1)
     assert output in {
         "Timed out (2s) running check\n\nbegun\n",

@@ -66,7 +66,7 @@ exit status: 1 when a goal was missed, or processes did not agree in the end.
     command.add_argument(
         "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's directory ({FOLDER})"
     )
-    command.set_defaults(do=simulate, size=Size.QUICK, fail_fast=False)
+    command.set_defaults(do=simulate, size=Size.QUICK, fail_fast=False, set=[], mark_refusals=False)
 
 
 def simulate(options: argparse.Namespace) -> int:

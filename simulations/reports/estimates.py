@@ -66,6 +66,7 @@ class EstimatePlot:
         ticks: the key's values, as text.
         numbers: the same as numbers, which are drawn from left to right and joined by lines.
             Without numbers, each value gets a row, where words have room.
+        whole: if the figure is a share, its highest value. The axis then spans all shares.
     """
 
     title: str
@@ -75,6 +76,7 @@ class EstimatePlot:
     ticks: Sequence[str]
     numbers: Sequence[float] | None
     panels: Sequence[Panel]
+    whole: float | None = None
 
     def points(self) -> Iterator[Point]:
         """Yield the points of all panels."""
@@ -84,6 +86,8 @@ class EstimatePlot:
 
     def value_axis(self) -> tuple[str, float, float]:
         """Return the scale of the figure's axis, ``linear`` or ``log``, and its two ends."""
+        if self.whole is not None:
+            return "linear", 0.0, 1.04 * self.whole
         points = list(self.points())
         shown = [one for point in points for one in (point.value, *point.dots, *_ends(point))]
         shown = [one for one in shown if one < inf]

@@ -13,7 +13,7 @@ from simulations.cluster.results.samples import Kind
 from simulations.plans.steps import PlanError, parse_seconds
 from simulations.reports.estimates import EstimatePlot, Panel, Point, Series
 from simulations.reports.text import shortened
-from simulations.sweep.results import EVENT, counted
+from simulations.sweep.results import EVENT, SHARE, counted
 from simulations.sweep.summary import LEAST_RUNS
 from simulations.sweep.task import DRIVERS, PROCESSES, WHERE
 from simulations.sweep.values import text_of
@@ -83,7 +83,8 @@ class Arrangement:
         ]
         note = self._note(reading, drivers, results.missing + results.unmeasured)
         title, figure = reading.title, _axis_of(reading)
-        return EstimatePlot(title, note, key, figure, ticks, self._numbers, panels)
+        whole = reading.factor if reading.figure is SHARE else None
+        return EstimatePlot(title, note, key, figure, ticks, self._numbers, panels, whole)
 
     def _series(self, reading: Reading, drivers: list[str], panel: tuple[str, ...]) -> list[Series]:
         cells = [cell for cell in reading.cells if _setting_of(cell, self._panelled) == panel]
@@ -202,7 +203,8 @@ def _tick(value: str) -> str:
 def _name_of(key: str, grid: Grid) -> str:
     """Name a key in plain words. A setting keeps its name, by which a reader can look it up."""
     match grid.places[key]:
-        case ("steps", int(number), str(field)):
+        case ("steps", int(number), *fields):
+            field = ".".join(map(str, fields))
             steps = grid.source.plan.steps
             do = steps[number].do
             name = _STEP_FIELDS.get(field, "{field} of the {do} step").format(do=do, field=field)
@@ -223,6 +225,8 @@ def _title_of(key: str, grid: Grid) -> str:
 
 
 def _axis_of(reading: Reading) -> str:
+    if reading.figure is SHARE:
+        return "Runs that passed (%)"
     if reading.figure.kind is Kind.COUNT:
         return "Count per run"
     if reading.figure.kind is Kind.TIME:

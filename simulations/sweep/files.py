@@ -8,6 +8,7 @@ lazy from pathlib import Path
 
 from gossip import __version__
 from gossip.system.extras import install_hint
+from gossip.system.paths import is_folder
 from simulations.plans.file import moved_text
 from simulations.reports import plots
 from simulations.reports.estimate_plot import FORMATS, images_of
@@ -16,9 +17,11 @@ from simulations.sweep.build import build
 from simulations.sweep.charts import Arrangement
 from simulations.sweep.folder import Folder
 from simulations.sweep.journal import Journal
+from simulations.sweep.logs import KEPT_RUNS, LOGS, folder_of
 from simulations.sweep.reading import Reading
-from simulations.sweep.results import API_DELAY, Results
+from simulations.sweep.results import API_DELAY, SHARE, Results
 from simulations.sweep.tables import runs_table, summary_table
+from simulations.sweep.task import FAILED
 from simulations.sweep.words import report_lines
 lazy from simulations.sweep.grid import Grid
 lazy from simulations.sweep.task import Outcome, Task
@@ -58,14 +61,17 @@ class Files:
         if not self._is_copy_read:
             names.append(self._copy)
         if self._has_plots:
-            names += [f"{one.file}.{kind}" for one in grid.figures.values() for kind in FORMATS]
+            figures = [SHARE, *grid.figures.values()]
+            names += [f"{one.file}.{kind}" for one in figures for kind in FORMATS]
         self._folder = Folder(path, names)
         self._refresh_at = 0.0
+        self._logs: dict[str, str] = {}
+        """The folder of each run whose logs are kept, by the run's digest."""
 
     def __enter__(self) -> Self:
         self._folder.__enter__()
         try:
-            self.journal = Journal(self._folder.state / "runs.jsonl", self._grid.tasks())
+            self.journal = Journal(self._folder.state / "runs.jsonl", self._grid)
             self._begin()
         except BaseException:
             self._folder.__exit__()
@@ -77,7 +83,13 @@ class Files:
 
     def _begin(self) -> None:
         source = self._grid.source
-        self._folder.clear(keep=source.path)
+        for task in self._grid.tasks():
+            outcome = self.journal.get(task)
+            if outcome and outcome.status == FAILED and is_folder(self._path / folder_of(task)):
+                self._logs[task.digest] = folder_of(task)
+        self._folder.clear(source.path, self._logs.values())
+        # If this is also the plan's folder, our other files are no inputs because they are gone now.
+        self.journal.note_inputs(ignored=[self._path, self._path / LOGS, source.path])
         if not self._is_copy_read:
             # A plan may have secrets, so its copy is no more readable than it.
             mode = source.path.stat().st_mode & 0o066 | 0o600
@@ -103,11 +115,15 @@ class Files:
 
     def results(self) -> Results:
         """Return the runs so far."""
-        return Results(self._grid, self.journal.get)
+        return Results(self._grid, self.journal.get, self._logs)
 
     def add(self, task: Task, outcome: Outcome) -> None:
         """Store a run, and now and then let `RUNS` show it. Raises OSError if it cannot be stored."""
         self.journal.add(task, outcome)
+        if outcome.logs and len(self._logs) < KEPT_RUNS:
+            for name, text in outcome.logs.items():
+                self._folder.write(f"{folder_of(task)}/{name}", text.encode())
+            self._logs[task.digest] = folder_of(task)
         if monotonic() >= self._refresh_at:
             with suppress(OSError):  # no reason to stop, and `write_tables` reports it
                 self._folder.write(RUNS, runs_table(self.results()).csv())
@@ -121,8 +137,8 @@ class Files:
     def write_report(self, results: Results) -> list[str]:
         """Write the plots and the report, and return the names of the plots. Raises OSError."""
         images: dict[str, bytes] = {}
-        for figure in results.figures() if self._has_plots else ():
-            if figure.name != API_DELAY and not results.is_always_zero(figure):
+        for figure in [SHARE, *results.shown_figures()] if self._has_plots else ():
+            if figure.name != API_DELAY and results.has(figure):
                 images |= self._draw(Reading(figure, results), results)
         for name, content in images.items():
             self._folder.write(name, content)

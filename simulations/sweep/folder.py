@@ -9,9 +9,9 @@ import hashlib
 import json
 import os
 from contextlib import suppress
+from pathlib import Path
 from typing import Self
-lazy from collections.abc import Iterable
-lazy from pathlib import Path
+lazy from collections.abc import Collection, Iterable
 
 from gossip.system.paths import exists, is_file
 from simulations.plans.plan import PlanError
@@ -61,24 +61,31 @@ class Folder:
     def __exit__(self, *_error: object) -> None:
         os.close(self._lock)
 
-    def clear(self, keep: Path) -> None:
+    def clear(self, plan: Path, folders: Collection[str]) -> None:
         """Delete what an earlier sweep wrote, which could be taken for the results of this one.
 
-        `keep` is the plan that is being run, which may be that sweep's copy.
+        The `plan` that is being run stays, as it may be that sweep's copy. So do the files in
+        these `folders`, which are relative to `path`.
         """
-        for file in list(self.path.iterdir()):
-            if self._is_ours(file) and not file.samefile(keep):
-                file.unlink()
+        for name in list(self._digests):
+            file = self.path / name
+            if str(Path(name).parent) in folders or not self._is_ours(name) or file.samefile(plan):
+                continue
+            file.unlink()
+            del self._digests[name]
+            with suppress(OSError):  # it has other files
+                for parent in Path(name).parents[:-1]:
+                    (self.path / parent).rmdir()
 
     def write(self, name: str, content: bytes, mode: int = 0o666) -> None:
-        """Write a file atomically.
+        """Write a file atomically. Its `name` may begin with folders, which are then created.
 
         Raises:
             FileExistsError: somebody has put a file there, or has changed ours.
             OSError: the write failed. An earlier file is unchanged.
         """
         file = self.path / name
-        if self._is_foreign(file):
+        if self._is_foreign(name):
             raise FileExistsError(_in_the_way(file))
         before = [_digest(file.read_bytes())] if exists(file) else []
         self._digests[name] = [*before, _digest(content)]
@@ -95,16 +102,17 @@ class Folder:
 
     def _refuse_foreign(self) -> None:
         for name in self._names:
-            if self._is_foreign(self.path / name):
+            if self._is_foreign(name):
                 raise PlanError(_in_the_way(self.path / name))
 
-    def _is_foreign(self, file: Path) -> bool:
-        return exists(file, follow_symlinks=False) and not self._is_ours(file)
+    def _is_foreign(self, name: str) -> bool:
+        return exists(self.path / name, follow_symlinks=False) and not self._is_ours(name)
 
-    def _is_ours(self, file: Path) -> bool:
-        if file.name not in self._digests or not is_file(file, follow_symlinks=False):
+    def _is_ours(self, name: str) -> bool:
+        file = self.path / name
+        if name not in self._digests or not is_file(file, follow_symlinks=False):
             return False
-        return _digest(file.read_bytes()) in self._digests[file.name]
+        return _digest(file.read_bytes()) in self._digests[name]
 
     def _replace(self, file: Path, content: bytes, mode: int) -> None:
         new = self.state / "unfinished"
@@ -114,6 +122,7 @@ class Folder:
                 os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb"
             ) as stream:
                 stream.write(content)
+            file.parent.mkdir(parents=True, exist_ok=True)
             new.replace(file)
         except OSError as error:
             with suppress(OSError):

@@ -5,6 +5,7 @@ lazy from collections.abc import Sequence
 
 from simulations.cluster.results.samples import Kind
 from simulations.reports.units import number, unit_of
+from simulations.sweep.results import SHARE
 lazy from simulations.cluster.results.samples import Figure
 lazy from simulations.sweep.results import Cell, Results
 lazy from simulations.sweep.summary import Summary
@@ -25,7 +26,10 @@ class Reading:
             medians = [cell.summaries[figure.name].median_at_least for cell in self.cells]
             reached = [median for median in medians if median < inf]
             self.unit, self.factor = unit_of([max(reached, default=None)])
-        self.suffix = f" {self.unit}" if figure.kind is Kind.TIME else ""
+        elif figure is SHARE:
+            self.statistic = "share"
+            self.factor = 100.0
+        self.suffix = f" {self.unit}" if figure.kind is Kind.TIME or figure is SHARE else ""
         """What follows a value in a table. Other figures have their unit in their name."""
         self.median_of = _median_of(figure, self.cells)
         """Text such as ``median of 2 events`` if some run has several, or an empty string."""
@@ -35,7 +39,9 @@ class Reading:
 
     def value(self, summary: Summary) -> float:
         """Return the statistic in `unit`. If it `is_bound`, the true one is at least that."""
-        return self.factor * (summary.mean if self.statistic == "mean" else summary.median_at_least)
+        return self.factor * (
+            summary.median_at_least if self.statistic == "median" else summary.mean
+        )
 
     def is_bound(self, summary: Summary) -> bool:
         """Whether the statistic depends on how long the runs with "never" would have taken."""
@@ -44,7 +50,7 @@ class Reading:
     def interval(self, summary: Summary) -> tuple[float, float] | None:
         """Return the 95 % interval in `unit`, unless there are too few runs or none was reached."""
         low, high = summary.low, summary.high
-        if self.statistic == "mean":
+        if self.statistic != "median":
             low, high = summary.mean_low, summary.mean_high
         if low is None or high is None or low == inf:
             return None

@@ -5,18 +5,19 @@ from dataclasses import replace
 from functools import cached_property
 lazy from collections.abc import Callable, Iterator, Mapping
 
-from simulations.cluster.results.samples import KILL_IN_DATACENTER, Kind
+from simulations.cluster.results.samples import KILL_IN_DATACENTER, Figure, Kind
 from simulations.reports.units import duration
-from simulations.sweep.summary import summarise
-from simulations.sweep.task import FAILED, UNMEASURED, Task
-lazy from simulations.cluster.results.samples import Figure
+from simulations.sweep.summary import summarise, summarise_share
+from simulations.sweep.task import FAILED, PASSED, UNMEASURED, Task
 lazy from simulations.sweep.grid import Grid
 lazy from simulations.sweep.summary import Summary
 lazy from simulations.sweep.task import Combination, Outcome
 
-__all__ = ["API_DELAY", "BUSY", "EVENT", "Cell", "Results", "counted"]
+__all__ = ["API_DELAY", "BUSY", "EVENT", "SHARE", "Cell", "Results", "counted"]
 
 BUSY, API_DELAY, EVENT = "busy", "api_delay_s", "event_all_s"
+SHARE = Figure("passed", "Share of the runs that passed all checks of the plan", Kind.COUNT, "%")
+"""A figure of a combination, which no single run has. Unmeasured runs do not count."""
 MAX_API_SHARE = 0.2
 """Beyond this part of an event's time, that time says more about the machine than about gossip."""
 MAX_WARNINGS = 3
@@ -52,13 +53,16 @@ class Cell:
 
     @cached_property
     def summaries(self) -> dict[str, Summary]:
-        """By name, for the figures that some run has."""
+        """By name, for the figures that some run has, and then for `SHARE`."""
         summaries = {}
         for name, figure in self._figures.items():
             if name != BUSY and (values := self.values(name)):
                 figures = (outcome.figures for outcome in self.outcomes.values())
                 busy = sum(bool(one[BUSY]) for one in figures if one.get(name) is not None)
                 summaries[name] = summarise(values, self.values(figure.at_least or name), busy)
+        if runs := len(self.outcomes) - self.count(UNMEASURED):
+            busy = int(sum(self.values(BUSY)))
+            summaries[SHARE.name] = summarise_share(self.count(PASSED), runs, busy)
         return summaries
 
     @property
@@ -69,10 +73,19 @@ class Cell:
 
 
 class Results:
-    """A grid with the runs that have ended so far. `outcome_of` returns None for the others."""
+    """A grid with the runs that have ended so far. `outcome_of` returns None for the others.
 
-    def __init__(self, grid: Grid, outcome_of: Callable[[Task], Outcome | None]) -> None:
+    `logs` has the folder of each run whose logs are kept, by the run's digest.
+    """
+
+    def __init__(
+        self,
+        grid: Grid,
+        outcome_of: Callable[[Task], Outcome | None],
+        logs: Mapping[str, str] = frozendict(),
+    ) -> None:
         self.grid = grid
+        self.logs = logs
         self.cells = [
             Cell(
                 one,
@@ -98,6 +111,31 @@ class Results:
             figures["kill_all_s"] = replace(figures["kill_all_s"], title=KILL_IN_DATACENTER)
         return [figure for name, figure in figures.items() if name in names]
 
+    def shown_figures(self) -> list[Figure]:
+        """Return the figures that deserve a table and a plot. The CSV files have all."""
+        return [
+            figure
+            for figure in self.figures()
+            if figure.name not in self.grid.meaningless and not self.is_always_zero(figure)
+        ]
+
+    def has(self, figure: Figure) -> bool:
+        """Whether some combination has this figure."""
+        return any(figure.name in cell.summaries for cell in self.cells)
+
+    def failures(self) -> list[tuple[Task, Outcome]]:
+        """Return the runs that did not pass, in the order in which to show a few of them.
+
+        Runs with logs come first. Then each combination gets a turn before any gets a second.
+        """
+        ranked = []
+        for cell in self.cells:
+            seeds = [seed for seed, outcome in cell.outcomes.items() if outcome.status != PASSED]
+            for turn, seed in enumerate(seeds):
+                task = Task(cell.combination, seed)
+                ranked.append(((task.digest not in self.logs, turn), task, cell.outcomes[seed]))
+        return [(task, outcome) for _, task, outcome in sorted(ranked, key=lambda one: one[0])]
+
     def is_always_zero(self, figure: Figure) -> bool:
         """Whether this is a count of something that happened in no run."""
         happened = any(any(cell.values(figure.name)) for cell in self.cells)
@@ -106,12 +144,6 @@ class Results:
     def warnings(self) -> Iterator[str]:
         """Yield a sentence or two for each reason to doubt the figures."""
         runs = list(self.runs())
-        if failed := [(task, outcome) for task, outcome in runs if outcome.status == FAILED]:
-            task, outcome = failed[0]
-            yield (
-                f"{len(failed)} of {counted(len(runs), 'run')} failed a check of the plan. Their "
-                f"figures are included. The first was {task}: {outcome.problem}"
-            )
         if busy := sum(bool(outcome.figures.get(BUSY)) for _, outcome in runs):
             yield (
                 f"The machine was busy during {counted(busy, 'real run')}, so times may be too long. "
@@ -125,6 +157,18 @@ class Results:
                 "to show its own event. Add a delay step to the plan, and use one job."
             )
         yield from _warnings_of_runs(runs)
+
+    def failed_text(self) -> str:
+        """Say how many runs failed a check, and why the first did. Empty if none did."""
+        runs = list(self.runs())
+        failed = [(task, outcome) for task, outcome in runs if outcome.status == FAILED]
+        if not failed:
+            return ""
+        task, outcome = failed[0]
+        return (
+            f"{len(failed)} of {counted(len(runs), 'run')} failed a check of the plan. Their "
+            f"figures are included. The first was {task}: {outcome.problem}"
+        )
 
     def unmeasured_text(self) -> str:
         """Say how many runs have no figures, and why the first has none. Empty if all have."""

@@ -1,7 +1,9 @@
 """One run. Call these functions in a new process: real agents move it into namespaces."""
 
 import socket
+from dataclasses import replace
 from functools import partial
+lazy from pathlib import Path
 
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.faults import check, check_power
@@ -12,10 +14,13 @@ from simulations.cluster.results.samples import measure, median_sizes
 from simulations.cluster.results.step_figures import measure_steps
 from simulations.cluster.virtual import run_virtual
 from simulations.cluster.watched import run_watched
+from simulations.local.scratch import ScratchFolder
 from simulations.plans.effects import faults_of, with_faults
 from simulations.plans.plan import Plan, PlanError
 from simulations.reports.text import shortened
 from simulations.sweep.caveats import caveats
+from simulations.sweep.inputs import changed, stamps_of
+from simulations.sweep.logs import read_logs
 from simulations.sweep.task import FAILED, PASSED, UNMEASURED, VIRTUAL, Outcome
 from simulations.world.shared import rare_collections
 lazy from simulations.cluster.results.record import Record
@@ -30,6 +35,20 @@ MAX_WARNINGS = 5
 
 def run(task: Task) -> Outcome:
     """Do a run and measure it. In virtual time, no invariant is checked: that would triple the cost."""
+    if task.combination.on == VIRTUAL:
+        return _measured(task, None)
+    plan = task.combination.plan()
+    before = stamps_of(plan.folder) if plan.uses_folder else {}
+    with ScratchFolder("gossip-logs-") as logs:
+        outcome = _measured(task, logs)
+        return replace(
+            outcome,
+            outputs=changed(before, plan.folder),
+            logs={} if outcome.status == PASSED else read_logs(logs),
+        )
+
+
+def _measured(task: Task, logs: Path | None) -> Outcome:
     is_virtual = task.combination.on == VIRTUAL
     host = "" if is_virtual else socket.gethostname()
     try:
@@ -39,7 +58,7 @@ def run(task: Task) -> Outcome:
             with rare_collections(collect_first=False):
                 record = run_virtual(plan, task.seed)
         else:
-            record, _ = run_watched(plan, partial(_on_processes, seed=task.seed))
+            record, _ = run_watched(plan, partial(_on_processes, seed=task.seed, logs=logs))
         failures = [one.message for one in judge(plan, record) if one.failed]
         figures = measure(record) | measure_steps(plan, record)
         sizes = median_sizes(record)
@@ -55,8 +74,8 @@ def run(task: Task) -> Outcome:
     return Outcome(FAILED if failures else PASSED, figures, problem, warnings, host, sizes)
 
 
-def _on_processes(plan: Plan, seed: int) -> Record:
-    return run_processes(plan, lambda _row: None, seed=seed, count_traffic=True)
+def _on_processes(plan: Plan, seed: int, logs: Path | None = None) -> Record:
+    return run_processes(plan, lambda _row: None, logs=logs, seed=seed, count_traffic=True)
 
 
 def check_machine(task: Task) -> Outcome:

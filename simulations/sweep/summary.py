@@ -7,13 +7,13 @@ reached ranks above all others. Leaving it out would make a worse pool look fast
 lower.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from math import fsum, inf, sqrt
 from statistics import NormalDist, fmean, median, stdev
 lazy from collections.abc import Sequence
 
-__all__ = ["LEAST_RUNS", "Summary", "rank", "summarise"]
+__all__ = ["LEAST_RUNS", "Summary", "rank", "summarise", "summarise_share"]
 
 LEAST_RUNS = 6
 """With fewer, even the least and the greatest value miss the median in more than 5 % of sweeps."""
@@ -59,6 +59,23 @@ def summarise(values: Sequence[float], at_least: Sequence[float], busy: int) -> 
         mean_high=mean_high,
         busy=busy,
     )
+
+
+def summarise_share(passed: int, runs: int, busy: int) -> Summary:
+    """Summarise runs that count as 1 if they passed, and else as 0. The mean is then their share.
+
+    Its interval is Wilson's. With Student's, ten passes in ten runs would claim certainty.
+    """
+    values = [1.0] * passed + [0.0] * (runs - passed)
+    summary = summarise(values, values, busy)
+    if runs < LEAST_RUNS:
+        return summary
+    z = NormalDist().inv_cdf(0.975)
+    centre = (passed + z**2 / 2) / (runs + z**2)
+    error = z * sqrt(passed * (runs - passed) / runs + z**2 / 4) / (runs + z**2)
+    low = centre - error if passed else 0.0
+    high = centre + error if passed < runs else 1.0
+    return replace(summary, mean_low=low, mean_high=high)
 
 
 @cache

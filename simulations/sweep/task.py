@@ -43,7 +43,7 @@ class Combination:
 
     @cached_property
     def digest(self) -> str:
-        """Changes with the plan, the values or our code. It cannot see the user's programs."""
+        """Changes with the plan, the values or our code. `Journal` watches the user's programs."""
         plan = self.plan()
         folder = self.folder if plan.uses_folder else ""
         parts = [build(), self.on, self.values, self.table, folder]
@@ -82,3 +82,7 @@ class Outcome:
     """The machine of a real run. A virtual run is the same on every machine."""
     median_sizes: dict[str, int] = field(default_factory=dict)
     """For each figure that is a median of several kills, events or partitions: their number."""
+    outputs: list[str] = field(default_factory=list)
+    """The files of the plan's folder that changed during the run, relative to that folder."""
+    logs: dict[str, str] = field(default_factory=dict)
+    """The text of each log by its name, if a run on real agents did not pass."""

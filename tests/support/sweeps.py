@@ -4,8 +4,9 @@ import csv
 import json
 lazy from pathlib import Path
 
-from simulations.sweep.grid import Grid, Source
+from simulations.sweep.grid import Grid
 from simulations.sweep.results import Results
+from simulations.sweep.source import Source
 from simulations.sweep.values import parse_vary
 
 __all__ = ["PLAN", "grid_of", "results_of", "rows_in", "write_plan"]

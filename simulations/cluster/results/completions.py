@@ -1,4 +1,4 @@
-"""How long each ``fire``, ``kill`` and ``expect`` step took as a whole.
+"""How long each ``fire``, ``kill``, ``expect`` and ``run`` step took as a whole.
 
 A step fires two events at seconds 1 and 1.6, and the last node gets one of them at second 29.5. The
 step took 28.5 s. If that node never gets it, the step took infinitely long, however fast the others

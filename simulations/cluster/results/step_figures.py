@@ -18,6 +18,7 @@ _TITLES: Final = {
     "fire": "Time until the events of “{}” had reached their nodes",
     "kill": "Time until all nodes had noticed the kill “{}”",
     "expect": "Time until the expectation “{}” was met",
+    "run": "Time until the command of “{}” had succeeded",
 }
 FILE_WORDS = 40
 """Characters of a label in the name of a plot's file."""

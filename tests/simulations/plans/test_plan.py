@@ -10,7 +10,7 @@ import pytest
 from simulations.campaign.campaign import plan_of
 from simulations.campaign.faults import Faults
 from simulations.plans.plan import ACTIONS, Plan, PlanError, Step, select
-from simulations.sweep.grid import Source
+from simulations.sweep.source import Source
 
 TOML = """
 name = "restart under loss"

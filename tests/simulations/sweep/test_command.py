@@ -170,8 +170,10 @@ def test_the_manual_explains_every_column_and_field(runs, capsys):
 def test_only_figures_with_something_to_show_get_a_plot(runs):
     assert main(["sweep", "plan.json", "--out=out", "--seeds=1"]) == 0
 
-    assert {path.name for path in OUT.glob("*.??g")} == {"false_alarms.png", "false_alarms.svg"}
-    assert (OUT / "report.html").read_text().count("data:image/png") == 1
+    assert {path.name for path in OUT.glob("*.??g")} == {
+        "passed.png", "passed.svg", "false_alarms.png", "false_alarms.svg",
+    }  # fmt: skip
+    assert (OUT / "report.html").read_text().count("data:image/png") == 2
 
     assert sweep("--vary=nodes=4") == 0
     assert list(OUT.glob("*.??g")) == []

@@ -47,7 +47,7 @@ def test_a_fire_takes_as_long_as_its_link_even_if_a_baseline_shifts_the_steps(tm
     assert [row["step_far_s"] for row in rows] == pytest.approx([0, 0.03, 0.06], abs=0.003)
     assert all(0 < row["step_calm_s"] < 0.003 for row in rows)
     assert rows[2]["event_all_s"] == pytest.approx(0.03, abs=0.003)
-    assert list(rows[0])[-3:] == ["wan_kill_all_s_at_least", "step_calm_s", "step_far_s"]
+    assert list(rows[0])[-5:-2] == ["wan_kill_all_s_at_least", "step_calm_s", "step_far_s"]
 
 
 def test_a_kill_lasts_until_its_last_victim_is_noticed_as_an_expectation_finds_too(tmp_path):

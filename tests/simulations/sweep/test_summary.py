@@ -99,7 +99,8 @@ def test_an_unmeasured_run_is_named_and_enters_no_statistic(tmp_path):
 
     results = results_of(tmp_path, outcome_of, seeds=3)
 
-    [line] = summary_table(results).rows
+    line, share = summary_table(results).rows
+    assert (share["figure"], share["runs"], share["unmeasured"]) == ("passed", 2, 1)
     assert (line["runs"], line["never"], line["unmeasured"]) == (2, 0, 1)
     assert "seed 2: no agent started" in "\n".join(report_lines(results, "", [], ""))
 

@@ -1,5 +1,6 @@
-"""`gossip.simulate.sweep`, as a script or a notebook calls it."""
+"""`gossip.simulate`, as a test, a script or a notebook calls it."""
 
+import json
 import math
 import re
 import signal
@@ -11,13 +12,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from gossip import ConfigError
-from gossip.simulate import SweepError, sweep
+from gossip import ConfigError, GossipError
+from gossip.simulate import PlanFailedError, SweepError, run, sweep
 from gossip.system.simulator import toml_text
 from simulations.sweep.values import parse_vary
 from tests.support.agents import eventually
 from tests.support.installed import add_own_modules
-from tests.support.pages import blocks, page
+from tests.support.pages import blocks, section
 from tests.support.sweeps import PLAN, rows_in, write_plan
 
 pytestmark = pytest.mark.slow
@@ -136,7 +137,7 @@ async def test_an_interrupt_ends_the_sweep_and_names_the_folder_of_the_finished_
 
 
 def test_the_manuals_call_returns_a_row_for_each_run():
-    [example] = blocks("python", page("reference/sweeps"))
+    [example] = blocks("python", section("reference/sweeps", "From Python"))
     Path("kill-and-pause").write_text(
         "seconds = 1"
     )  # a file comes before the included, longer plan
@@ -145,6 +146,83 @@ def test_the_manuals_call_returns_a_row_for_each_run():
     exec(example, names)  # noqa: S102 - our own manual
 
     assert [row["nodes"] for row in names["rows"]] == [10] * 6 + [20] * 6
+
+
+SEEN = {
+    "at": 1,
+    "do": "expect",
+    "label": "seen",
+    "nodes": "first:1",
+    "failed": "dead:1",
+    "within": 3,
+}
+TOO_SOON = {"steps.seen.within": "10ms"}
+
+
+def test_run_returns_the_report_of_the_plan_with_its_values_and_leaves_no_files(temporary):
+    report = run(Path("plan.json"), set={"nodes": 4, "steps[1].payload": "1,2"}, seed=7)
+
+    assert (report["passed"], report["seed"], report["plan"]["nodes"]) == (True, 7, 4)
+    assert report["plan"]["steps"][1]["payload"] == "1,2"
+    assert sorted(map(str, Path().rglob("*"))) == ["plan.json", temporary.name]
+
+
+def test_a_failed_plan_raises_its_first_failure_with_the_report():
+    write_plan(Path(), steps=[*PLAN["steps"], SEEN])
+
+    with pytest.raises(GossipError, match=r"seen.* was unmet") as error:
+        run("plan.json", set=TOO_SOON)
+
+    assert str(error.value) == error.value.report["failures"][0]
+    page = Path(error.value.__notes__[0].removeprefix("Report: "))
+    assert "--set" in page.read_text()
+
+
+def test_without_check_a_failed_plan_returns_what_its_folder_has():
+    write_plan(Path(), steps=[*PLAN["steps"], SEEN])
+
+    report = run("plan.json", set=TOO_SOON, check=False, out="mine")
+
+    assert report["passed"] is False
+    assert report == json.loads(Path("mine/report.json").read_text())
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"set": {"nodes": 0}}, "^with nodes=0: nodes 0 is not"),
+        ({"set": {"steps.crash.nodes": "node-009"}}, "'node-009' is unknown"),
+        ({"seed": "x"}, "^argument --seed: "),
+        ({"on": "real"}, "not 'virtual' or 'processes'"),
+        ({"out": "plan.json/below"}, "^no report can be written"),
+    ],
+)
+def test_a_refused_run_is_a_config_error_even_without_check(temporary, options, said):
+    with pytest.raises(ConfigError, match=said):
+        run("plan.json", check=False, **options)
+
+    assert list(temporary.iterdir()) == []
+
+
+def test_a_run_without_a_verdict_raises_even_without_check():
+    program = {"name": "app", "command": ["sleep", "60"], "ready": ["false"], "ready_within": 0.1}
+    write_plan(Path(), nodes=1, settings={}, steps=[], programs=[program])
+
+    with pytest.raises(GossipError, match="ready") as error:
+        run("plan.json", on="processes", check=False)
+
+    assert not isinstance(error.value, PlanFailedError | ConfigError)
+
+
+def test_a_failed_run_on_processes_keeps_its_logs():
+    step = {"at": 0, "do": "run", "label": "try", "nodes": "all", "command": ["true"]}
+    write_plan(Path(), nodes=1, seconds=0.2, settings={}, steps=[step])
+
+    with pytest.raises(PlanFailedError, match="exit status 1") as error:
+        run("plan.json", set={"steps.try.command": ["false"]}, on="processes")
+
+    page = Path(error.value.__notes__[0].removeprefix("Report: "))
+    assert page.with_name("node-000.log").read_text()
 
 
 def test_importing_the_library_does_not_load_it():

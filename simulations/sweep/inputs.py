@@ -8,6 +8,7 @@ on the size and time of ``app.py`` alone. Neither a longer log nor a new ``notes
 """
 
 import os
+import stat
 from collections import deque
 from contextlib import suppress
 from itertools import islice
@@ -50,13 +51,16 @@ def _files(top: Path, skipped: Collection[str]) -> Iterator[str]:
             if entry.path in skipped:
                 continue
             with suppress(OSError):  # what we cannot read, the plan's commands cannot read either
-                if entry.is_dir(follow_symlinks=False):
+                if stat.S_ISDIR(entry.stat(follow_symlinks=False).st_mode):
                     if _may_have_inputs(Path(entry.path)):
                         folders.append(entry.path)
-                elif entry.is_file() and not any(
-                    os.path.samestat(entry.stat(), output) for output in outputs
-                ):
+                elif _is_input(entry.stat(), outputs):
                     yield entry.path
+
+
+def _is_input(file: os.stat_result, outputs: Collection[os.stat_result]) -> bool:
+    is_output = any(os.path.samestat(file, output) for output in outputs)
+    return stat.S_ISREG(file.st_mode) and not is_output
 
 
 def _entries(folder: str) -> list[os.DirEntry[str]]:

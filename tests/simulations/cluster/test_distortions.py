@@ -142,7 +142,9 @@ def test_a_sweep_shows_lost_events_first_and_appends_the_wan_columns(tmp_path, c
 
     assert "runs deliveries_missing" in " ".join(text.split())
     head = (tmp_path / "out/runs.csv").read_text().splitlines()[0]
-    assert head.endswith("busy,status,problem,warnings,host,wan_kill_all_s,wan_kill_all_s_at_least")
+    assert head.endswith(
+        "busy,status,problem,warnings,host,wan_kill_all_s,wan_kill_all_s_at_least,again,logs"
+    )
 
 
 @pytest.mark.parametrize("last", [0, ConnectionRefusedError()])

@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 lazy from collections.abc import Callable
 
+from agent.durations import parse_duration
 from agent.http.access import OPEN, authorize
 from agent.http.api.lost_conditions import refuse_slips, refuse_tag_keys
 from agent.http.api.member_selection import (
@@ -17,7 +18,7 @@ from agent.http.api.slips import is_known_tag
 from agent.http.api.unknown_parameters import unknown_headers, unknown_names
 from agent.http.endpoint import Call, Methods, Reply, Route, Variant
 from agent.http.error_responses import HttpError, escaped
-from agent.http.query import blocking
+from agent.http.query import MAX_WAIT, blocking
 from agent.pools.headcount import Headcount
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
@@ -94,6 +95,8 @@ async def ready_with_members(call: Call) -> Reply:
         if may_wait and call.agent.config.acl_datacenter:
             await authorize(READS_MEMBERS, call, local=True)
         if call.rights is rights:  # else the token's rules have changed, so count again
+            if problem and clock() >= deadline and _asks_for_too_long(call):
+                problem += f"; ?wait= is limited to {MAX_WAIT / 60:g} minutes"
             return _reply(call, problem)
 
 
@@ -135,6 +138,10 @@ def _wait(call: Call) -> float:
     if call.has("wait") and call.get("wait")[:1] in {"", "-"}:
         raise HttpError(400, "Invalid wait time")
     return blocking(call.parameters, default=0.0).wait
+
+
+def _asks_for_too_long(call: Call) -> bool:
+    return call.has("wait") and parse_duration(call.get("wait")) > MAX_WAIT
 
 
 def _reply(call: Call, problem: str) -> Reply:

@@ -163,6 +163,17 @@ async def test_a_lone_agent_ends_the_wait_when_it_becomes_ready(monkeypatch):
         assert list(await targets(one)) == [one.agent.config.node_name]
 
 
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(
+    ("wait", "remark"), [("10m", ""), ("1h", "; ?wait= is limited to 10 minutes")]
+)
+async def test_a_wait_that_was_cut_short_names_the_limit(wait, remark):
+    async with running() as one:
+        answer = await one.ask("GET", f"{READY}at-least=3&wait={wait}", seconds=700)
+
+    assert (answer.status, answer.text) == (503, f"Not ready: 1 of at least 3 live members{remark}")
+
+
 async def test_a_list_that_is_blocked_during_the_wait_reveals_nothing(pool):
     one, others = pool
     answer = await waiting(one, one.get(f"{READY}at-least=5&wait=30s"))

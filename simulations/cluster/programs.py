@@ -10,18 +10,22 @@ import asyncio
 import contextlib
 import os
 import shutil
+import signal
 import sys
 from pathlib import Path
 lazy from collections.abc import Callable, Iterator, Mapping
 
 from simulations.cluster.results.outcomes import ProgramRun
-from simulations.local.program import require_linux
+from simulations.local.program import STOP_SIGNALS, require_linux
 from simulations.plans.plan import PlanError
 from simulations.plans.steps import step_place
 lazy from simulations.local.program import Program
 lazy from simulations.plans.plan import Plan
 
 __all__ = ["NodeProgram", "check_executables", "search_path"]
+
+_HARMLESS_SIGNALS = (*STOP_SIGNALS, signal.SIGPIPE)
+"""A script may stop its own helper, or close the helper's pipe. That is no crash of a daemon."""
 
 
 def search_path() -> str:
@@ -73,6 +77,12 @@ def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
         where = step_place(number, step.label)
         yield f"{where}.command", step.command, step.program
         yield f"{where}.nodes_from", step.nodes_from, step.program
+
+
+def _is_crash(daemon_status: int) -> bool:
+    """Whether a daemon ended with an error. A shell or a JVM reports a signal as 128 plus its number."""
+    number = -daemon_status if daemon_status < 0 else daemon_status - 128
+    return daemon_status != 0 and number not in _HARMLESS_SIGNALS
 
 
 class NodeProgram:
@@ -178,7 +188,7 @@ class NodeProgram:
             daemon_status = await self._process.wait_for_descendants()
         if run.ended is None:
             run.ended = self._clock()
-            run.status = status
+            run.status = daemon_status if _is_crash(daemon_status) else status
             run.daemon_status = daemon_status
             run.output = self._process.output
 

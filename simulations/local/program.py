@@ -11,12 +11,14 @@ from pathlib import Path
 from typing import Any
 lazy from collections.abc import Callable, Mapping, Sequence
 
-__all__ = ["LOG_LIMIT", "Program", "earlier_log", "require_linux"]
+__all__ = ["LOG_LIMIT", "STOP_SIGNALS", "Program", "earlier_log", "require_linux"]
 
 LOG_LIMIT = 4 << 20
 """Bytes after which a log is begun anew. One earlier file is kept."""
 SHORT_OUTPUT = 8192
 """Bytes that are kept of a run's output by default: half from its start, half from its end."""
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGKILL, signal.SIGINT, signal.SIGHUP)
+"""The signals with which one process ends another on purpose."""
 _KEEPER = (sys.executable, "-I", "-S", str(Path(__file__).with_name("keeper.py")))
 
 
@@ -51,8 +53,6 @@ class Program:
     Attributes:
         command, environment, namespace: as given. A change applies to the next start.
         pid: the process id of the latest run.
-        running: the command has started and not ended. It may be paused.
-        exit_status: of the latest run, negative for a signal. None while it runs.
         output: the output of the latest run, once it has ended.
         split: whether the next run fills `stdout`. Its two streams may then be logged out of order.
         stdout: like `output`, without standard error.
@@ -90,8 +90,8 @@ class Program:
         self.environment = environment
         self.namespace = namespace
         self.pid = 0
-        self.running = False
-        self.exit_status: int | None = None
+        self._running = False
+        self._exit_status: int | None = None
         self.output = ""
         self.split = False
         self.stdout = ""
@@ -114,6 +114,16 @@ class Program:
         self._all_ended.set()
         self._last_status = 0
         self._killed = False
+
+    @property
+    def running(self) -> bool:
+        """Whether the command has started and not ended. It may be paused."""
+        return self._running
+
+    @property
+    def exit_status(self) -> int | None:
+        """That of the latest run, negative for a signal. None while it runs."""
+        return self._exit_status
 
     async def prepare(self) -> None:
         """Start only the keeper, which takes most of the time of a first `start`."""
@@ -141,9 +151,9 @@ class Program:
 
     async def wait(self) -> int | None:
         """Wait until the command has ended. Return its exit status, or None if it never ran."""
-        while self.running:
+        while self._running:
             await self._ended.wait()
-        return self.exit_status
+        return self._exit_status
 
     @property
     def has_processes(self) -> bool:
@@ -223,8 +233,8 @@ class Program:
                 self._note_end(message["status"], message["output"])
                 continue
             if "pid" in message:
-                self.pid, self.running, self._killed = message["pid"], True, False
-                self.exit_status, self.output = None, ""
+                self.pid, self._running, self._killed = message["pid"], True, False
+                self._exit_status, self.output = None, ""
                 self.stdout = ""
                 self._ended.clear()
                 self._all_ended.clear()
@@ -233,14 +243,14 @@ class Program:
         status = await keeper.wait()
         self._keeper = None
         self._answers.put_nowait({"errno": errno.ECHILD})
-        if self.running:  # somebody killed the keeper
+        if self._running:  # somebody killed the keeper
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
             self._note_end(status, "")
         self._all_ended.set()
 
     def _note_end(self, status: int, output: str) -> None:
-        self.running, self.exit_status, self.output = False, status, output
+        self._running, self._exit_status, self.output = False, status, output
         self._ended.set()
         if not self._killed and self._on_exit is not None:
             self._on_exit(status)

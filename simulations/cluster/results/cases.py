@@ -180,6 +180,11 @@ def _exception(output: str) -> str:
     return f" after {classes[-1]}" if classes else ""
 
 
+def _end_text(run: ProgramRun) -> str:
+    where = " in the background" if run.daemon_status else ""
+    return f"at {run.ended or 0.0:.1f} s with {status_text(run.status or 0)}{where}"
+
+
 def _programs(record: Record) -> Iterator[Case]:
     runs: dict[tuple[str, str], list[ProgramRun]] = {}
     for run in record.runs:
@@ -192,9 +197,7 @@ def _programs(record: Record) -> Iterator[Case]:
         if not errors:
             yield Case(group, name)
             continue
-        ends = ", and ".join(
-            f"at {at:.1f} s with {status_text(status)}" for at, status, _ in errors
-        )
+        ends = ", and ".join(_end_text(run) for run in some if run.status)
         at, status, output = errors[0]
         failures[program] += 1
         logs = logs_around(record, node, at) if failures[program] <= WITH_LOGS else ()

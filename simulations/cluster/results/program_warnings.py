@@ -33,6 +33,7 @@ def _early_ends(plan: Plan, record: Record) -> Iterator[str]:
             yield (
                 f"Program {program.name} went into the background, and died there with "
                 f"{status_text(died[0].daemon_status)} {_when_and_where(died)}. "
+                "A script may stop its own helper in this way. "
                 "Run it in the foreground, so that this fails the plan."
             )
         elif ended and any(fault.until >= (ended[0].ended or 0.0) for fault in faults):

@@ -120,6 +120,42 @@ def test_a_daemon_can_be_paused_and_its_death_is_reported(tmp_path):
     assert "background, and died there with signal 9" in record.warnings[0]
 
 
+def test_a_daemon_that_crashes_fails_the_plan_and_stops_it_with_fail_fast(tmp_path):
+    crashes = "(until test -e go; do sleep 0.05; done; exit 7) &"
+    go = {"at": 0, "do": "run", "nodes": "all", "command": ["touch", "go"]}
+    programs = [{"name": "app", "command": sh(crashes)}]
+    plan = Plan.parse({"nodes": 1, "seconds": 30, "steps": [go], "programs": programs}, tmp_path)
+
+    record = run_processes(plan, lambda _: None, logs=tmp_path / "logs", fail_fast=True)
+
+    case = cases_of(plan, record)[-1]
+    assert record.stopped
+    assert case.failed
+    assert "with exit status 7 in the background" in case.message
+    assert record.warnings == []
+
+
+def test_daemons_that_are_stopped_on_purpose_fail_no_plan(tmp_path):
+    def stops_its_helper(name, helper):
+        script = f"({helper}) & echo $! > {name}"
+        return {"name": name, "command": sh(script), "ready": sh(f"test -s {name} -a -e trapped")}
+
+    # A shell or a JVM turns the signal into the exit status 143.
+    traps = "trap 'exit 143' TERM; touch trapped; while :; do sleep 0.05; done"
+    programs = [DAEMON, stops_its_helper("a", "exec sleep 600"), stops_its_helper("b", traps)]
+    stop = "for pid in $(cat a b); do kill $pid; while kill -0 $pid; do sleep 0.05; done; done"
+
+    plan, record = run(
+        tmp_path,
+        {"at": 0, "do": "kill", "nodes": "all", "program": "app"},
+        {"at": 0, "do": "run", "nodes": "all", "command": sh(stop)},
+        programs=programs,
+    )
+
+    assert not any(case.failed for case in cases_of(plan, record))
+    assert {one.program: one.daemon_status for one in record.runs} == {"app": 0, "a": -15, "b": 143}
+
+
 @pytest.mark.parametrize(("ended", "warnings"), [(0.0, 1), (9.0, 0)])
 def test_a_program_that_ends_before_the_faults_gets_a_warning(ended, warnings):
     record = recorded()

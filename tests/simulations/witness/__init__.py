@@ -12,4 +12,5 @@
 * `search` runs one seed, and collects the `findings`.
 
 `on_processes` has two plans for real agents, in which `follower` takes the place of the taps.
+`user_code` is a search of its own, for plans whose handlers, watches, checks and programs fail.
 """

@@ -11,12 +11,16 @@ from tests.simulations.witness.search import check
 COMMAND = "python -m tests.simulations.witness"
 
 
-def search(first, last):
+def check_seed(seed):
+    return check(draw(seed), seed)
+
+
+def search(first, last, findings_of=check_seed):
     """Print a line for each seed, and what was compared. Return the seeds with a difference."""
     counts = Counter()
     wrong = []
     for seed in range(first, last + 1):
-        findings = check(draw(seed), seed)
+        findings = findings_of(seed)
         counts.update(findings.counts)
         print(f"seed {seed}: {'WRONG' if findings.differences else 'right'}", flush=True)
         for difference in findings.differences:

@@ -65,7 +65,8 @@ def findings_of(seed, tmp_path_factory):
 def product_imports(module):
     """Return what a module of the witness imports of the product, also through its siblings."""
     found = set()
-    source = Path(__file__).with_name(f"{module.rpartition('.')[2]}.py").read_text()
+    path = module.removeprefix(f"{PACKAGE}.").replace(".", "/")
+    source = (Path(__file__).parent / f"{path}.py").read_text()
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             found.update(alias.name for alias in node.names)

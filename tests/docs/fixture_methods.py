@@ -10,7 +10,15 @@ lazy from collections.abc import Iterator
 from agent.manual import Generated, table
 from simulations.fixture.base import GossipCluster
 
-FOR_THE_PLUGIN = {"start", "close", "report", "check_partition", "conclude"}
+FOR_THE_PLUGIN = {
+    "start",
+    "close",
+    "report",
+    "check_partition",
+    "conclude",
+    "catch_up",
+    "take_crashes",
+}
 
 
 def parameter_text(parameter: inspect.Parameter) -> str:

@@ -92,11 +92,11 @@ def _compare_runs(scenario, witness, part, runs, findings):
                 findings.compare(what, set(reported), {"not started"})
             continue
         was_killed = node == VICTIM and scenario.fault == "kill"
-        witnessed = _outcomes(witness, part, node, was_killed=was_killed)
+        # Only the handler of a late event begins after the restart. A watch also runs at the start.
+        is_late = part.kind == "handler" and scenario.circumstance == "after a fault"
+        witnessed = _outcomes(witness, part, node, was_killed=was_killed and not is_late)
         if was_killed:  # a later run may have been killed before it wrote its first line
             reported, witnessed = reported[:1], witnessed[:1]
-            if witnessed == ["interrupted"] and scenario.circumstance == "after a fault":
-                witnessed = ["interrupted" if part.kind == "check" else "unfinished"]
         findings.compare(what, reported, witnessed)
         for outcome in witnessed:
             findings.count(f"run, {outcome}")

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 SEEDS = range(len(SUSPECTS) * len(CIRCUMSTANCES))
 
 
-@pytest.mark.search(seed=[0, 1, 3, 38])
+@pytest.mark.search(seed=[0, 1, 3, 48])
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_verdict_equals_the_witness(seed, tally):

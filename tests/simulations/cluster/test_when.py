@@ -15,6 +15,7 @@ from simulations.local.agent import FAILED
 from simulations.plans.effects import check_effects, faults_of
 from simulations.plans.file import save_plan
 from simulations.plans.plan import Plan, PlanError
+from simulations.sweep.edits import edited
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 A, B, C = "east-000", "east-001", "east-002"
@@ -243,6 +244,15 @@ def test_the_table_of_steps_has_the_real_time():
 
     assert fired[:2] == (f"{record.deeds[-1].at:.1f}", "fire next (after first)")
     assert late[3] == "NEVER BEGAN"
+
+
+def test_a_sweep_varies_a_condition_but_cannot_leave_out_a_step_that_another_waits_for():
+    pause = KILL | {"do": "pause", "seconds": 2}
+    table = core_plan(pause, FIRE | {"when": AFTER, "label": "next"}).to_dict()
+
+    assert Plan.parse(edited(table, {"steps.next.when.delay": "2s"})).steps[1].when.delay == 2
+    with pytest.raises(PlanError, match="another step waits for it"):
+        edited(table, {"steps.first.seconds": 0})
 
 
 # On processes

@@ -79,11 +79,15 @@ class Scenario:
             for part in self.parts
             if part.has_event
         ]
+        if self.fault == "kill" and at:
+            steps = _once_the_victim_is_back(steps)
         if self.fault:
             length = {"seconds": 0.2} if self.fault == "pause" else {}
             steps.append({"at": FAULT_AT, "do": self.fault, "nodes": VICTIM, **length})
         if self.fault == "kill":  # so that the plan need not wait for the detection
-            steps.append({"at": FAULT_AT + 0.1, "do": "restart", "nodes": VICTIM})
+            steps.append(
+                {"at": FAULT_AT + 0.1, "do": "restart", "nodes": VICTIM, "label": "restart"}
+            )
         if self.circumstance == "with a command":
             steps.append({"at": 0, "do": "run", "nodes": SURVIVOR, "command": ["true"]})
         programs = [{"name": one.name, "command": one.command} for one in self._of("program")]
@@ -108,6 +112,20 @@ class Scenario:
 
     def _of(self, *kinds):
         return [part for part in self.parts if part.kind in kinds]
+
+
+def _once_the_victim_is_back(fires):
+    """A restart can take long, and a node without memory skips the events from before its join."""
+
+    def after(label, **more):
+        return {"at": LATE, "when": {"after": label, "within": 120, **more}}
+
+    back = {"do": "expect", "nodes": NODES, "alive": NODES, "within": 60, "label": "back"}
+    steps = [back | after("restart")]
+    for fire in fires:
+        steps.append(fire | after("back") | {"label": fire["name"]})
+        steps.append({"do": "heal"} | after(fire["name"], delay=SECONDS - LATE))
+    return steps
 
 
 def _handler(part):

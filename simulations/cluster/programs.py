@@ -16,7 +16,7 @@ from pathlib import Path
 lazy from collections.abc import Callable, Iterator, Mapping
 
 from simulations.cluster.results.outcomes import ProgramRun
-from simulations.local.program import STOP_SIGNALS, require_linux
+from simulations.local.program import STOP_SIGNALS, is_ended_by, require_linux
 from simulations.plans.plan import PlanError
 from simulations.plans.steps import step_place
 lazy from simulations.local.program import Program
@@ -78,12 +78,6 @@ def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
         yield f"{where}.command", step.command, step.program
         yield f"{where}.nodes_from", step.nodes_from, step.program
         yield f"{where}.when.command", step.when.command if step.when else (), step.program
-
-
-def _is_crash(daemon_status: int) -> bool:
-    """Whether a daemon ended with an error. A shell or a JVM reports a signal as 128 plus its number."""
-    number = -daemon_status if daemon_status < 0 else daemon_status - 128
-    return daemon_status != 0 and number not in _HARMLESS_SIGNALS
 
 
 class NodeProgram:
@@ -189,7 +183,8 @@ class NodeProgram:
             daemon_status = await self._process.wait_for_descendants()
         if run.ended is None:
             run.ended = self._clock()
-            run.status = daemon_status if _is_crash(daemon_status) else status
+            is_crash = daemon_status and not is_ended_by(_HARMLESS_SIGNALS, daemon_status)
+            run.status = daemon_status if is_crash else status
             run.daemon_status = daemon_status
             run.output = self._process.output
 

@@ -2,10 +2,13 @@
 
 An ``expect`` without a ``payload`` means the ``fire`` of that name with the same ``at``, if there is one
 and it is for the node. Otherwise any event of that name meets it. So if a plan fires ``deploy`` at seconds
-1 and 5, the first event does not meet an expectation of second 5, but it meets one of second 6.
+1 and 5, the first event does not meet an expectation of second 5, but it meets one of second 6. A later
+event meets both, because it may have superseded the one that is meant.
 Of several fires with that ``at``, it means those that have its own ``when``, if any do.
 """
 
+from itertools import chain, takewhile
+from operator import attrgetter
 lazy from collections.abc import Collection
 
 lazy from simulations.cluster.results.record import Record
@@ -32,6 +35,11 @@ class SameSecond:
         return [one for one in fires if self._plan.steps[one].when == step.when] or fires
 
     def has_arrived(self, fires: Collection[int], node: str) -> bool:
-        """Whether an event of one of these steps has reached a node."""
+        """Whether an event of one of these steps has reached a node, or a later one of their name."""
         by_step = self._record.events_by_step
-        return any(node in event.arrived for fire in fires for event in by_step.get(fire, ()))
+        own = [events for fire in fires if (events := by_step.get(fire))]
+        if not own:
+            return False
+        first = min((events[0] for events in own), key=attrgetter("at"))
+        later = takewhile(lambda event: event.at > first.at, reversed(self._record.events.values()))
+        return any(node in one.arrived for one in chain(*own, later) if one.name == first.name)

@@ -9,9 +9,9 @@ import signal
 import sys
 from pathlib import Path
 from typing import Any
-lazy from collections.abc import Callable, Mapping, Sequence
+lazy from collections.abc import Callable, Collection, Mapping, Sequence
 
-__all__ = ["LOG_LIMIT", "STOP_SIGNALS", "Program", "earlier_log", "require_linux"]
+__all__ = ["LOG_LIMIT", "STOP_SIGNALS", "Program", "earlier_log", "is_ended_by", "require_linux"]
 
 LOG_LIMIT = 4 << 20
 """Bytes after which a log is begun anew. One earlier file is kept."""
@@ -25,6 +25,11 @@ _KEEPER = (sys.executable, "-I", "-S", str(Path(__file__).with_name("keeper.py")
 def earlier_log(log: Path) -> Path:
     """Return the file that holds the output before that of `log`."""
     return log.with_suffix(".earlier.log")
+
+
+def is_ended_by(signals: Collection[int], status: int) -> bool:
+    """Whether an exit status shows one of these signals. A shell or a JVM reports 128 plus its number."""
+    return (-status if status < 0 else status - 128) in signals
 
 
 def require_linux() -> None:

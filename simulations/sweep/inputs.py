@@ -15,7 +15,9 @@ from itertools import islice
 from pathlib import Path
 lazy from collections.abc import Collection, Iterator
 
+from gossip.system.paths import is_folder
 from simulations.reports.document import has_run_report
+from simulations.sweep.folder import STATE
 
 __all__ = ["MAX_FILES", "Stamps", "changed", "stamps_of"]
 
@@ -29,7 +31,7 @@ MAX_FILES = 20_000
 def stamps_of(folder: Path, ignored: Collection[Path] = ()) -> Stamps:
     """Return the stamps of the files in and below `folder`, except for the `ignored` paths.
 
-    Also left out are hidden folders, Python's bytecode, the reports of other runs, and a file into
+    Also left out are hidden folders, Python's bytecode, the reports of other runs and sweeps, and a file into
     which our own output is redirected.
     """
     skipped = {os.path.realpath(path) for path in ignored}
@@ -71,9 +73,8 @@ def _entries(folder: str) -> list[os.DirEntry[str]]:
 
 
 def _may_have_inputs(folder: Path) -> bool:
-    return not (
-        folder.name.startswith(".") or folder.name == "__pycache__" or has_run_report(folder)
-    )
+    is_hidden = folder.name.startswith(".") or folder.name == "__pycache__"
+    return not (is_hidden or has_run_report(folder) or is_folder(folder / STATE))
 
 
 def _own_outputs() -> list[os.stat_result]:

@@ -2,7 +2,7 @@
 
 | what happened | result |
 | --- | --- |
-| a script could not be started | the plan fails, because it has tested nothing |
+| a handler could not be started, or a check never could | the plan fails, because it has tested nothing |
 | a handler of a user event failed before the first fault, and no step has a ``command`` | the plan fails |
 | any other handler or watch failed | a warning: a fault may be the reason, or a command may expect it |
 | a handler still ran at the end, or one never ran | a warning |
@@ -29,6 +29,9 @@ def note_handler_failures(plan: Plan, record: Record) -> None:
     """Add the problems and warnings. Each names the nodes, and quotes the first failure."""
     handlers = [run for run in record.handler_runs if run.kind != "check"]
     checks = [run for run in record.handler_runs if run.kind == "check"]
+    # The plan's own deployment may install the script of a check.
+    working = {run.name for run in checks if run.outcome in {Outcome.SUCCEEDED, Outcome.FAILED}}
+    checks = [run for run in checks if run.name not in working]
     for noun, runs in (("handler", handlers), ("check", checks)):
         if not_started := [run for run in runs if run.outcome is Outcome.NOT_STARTED]:
             record.problems.append(f"a {noun} could not be started on {_details(not_started)}")

@@ -306,6 +306,30 @@ assert checks["gone"]["Output"]
 """
 
 
+def test_a_check_whose_script_is_installed_later_fails_no_plan(tmp_path):
+    config = {
+        "enable_local_script_checks": True,
+        "checks": [{"name": "gone", "args": ["sh", "-c", "./late.sh"], "interval": "1s"}],
+    }
+    (tmp_path / "has_result.py").write_text(HAS_RESULT)
+    (tmp_path / "new.sh").write_text("#!/bin/sh\necho ran >>runs")
+    (tmp_path / "new.sh").chmod(0o755)
+    has_failed = {"command": ["python", "has_result.py"], "within": 60}
+    install = {
+        "do": "run",
+        "nodes": "all",
+        "command": ["mv", "new.sh", "late.sh"],
+        "when": has_failed,
+    }
+    ran_twice = ["sh", "-c", "test $(wc -l <runs) -ge 2"]
+    expect = {"at": 0, "do": "expect", "nodes": "all", "command": ran_twice, "within": 60}
+
+    report = report_of(tmp_path, config, install, expect)
+
+    assert report["passed"]
+    assert [run["outcome"] for run in report["handler_runs"]] == ["not started", "succeeded"]
+
+
 def test_a_file_that_defines_nothing_warns(tmp_path):
     report = report_of(tmp_path, {})
 

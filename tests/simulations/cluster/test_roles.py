@@ -32,12 +32,14 @@ def test_a_reserved_tag_is_refused_with_its_place(engine, keys, error):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("with_memory", [False, True])
-def test_where_and_tag_select_by_role_also_after_a_restart(with_memory):
+@pytest.mark.parametrize(("at", "with_memory"), [(2, False), (2, True), (12, True)])
+def test_where_and_tag_select_by_role_before_and_after_a_restart(at, with_memory):
     steps = [
         tags("east-002", role="db"),
-        tags("east-003", zone="c"),
-        {"at": 2, "do": "restart", "nodes": "east-002,east-003", "with_memory": with_memory},
+        tags("east-003", zone="b"),
+        tags("east-002", at=1, role="db", zone="b"),
+        tags("east-003", at=1, zone="c"),
+        {"at": at, "do": "restart", "nodes": "east-002,east-003", "with_memory": with_memory},
         *({"at": 9, "do": "fire", "nodes": "east-000", "name": role, "where": {"role": role}} for role in ("web", "db")),
         {"at": 9, "do": "expect", "nodes": "tag:role=web", "event": "web", "within": 3},
     ]  # fmt: skip
@@ -69,3 +71,21 @@ def test_handlers_get_the_role_from_their_first_run_on(tmp_path):
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.system
+def test_a_tags_step_also_replaces_the_tags_that_a_command_has_set(tmp_path):
+    def run(script, **more):
+        return {"at": 0, "do": "run", "nodes": "all", "command": ["sh", "-c", script], **more}
+
+    steps = [
+        run("gossip tags -set canary=yes", label="set"),
+        tags("all", zone="c") | {"label": "replace", "when": {"after": "set", "within": 60}},
+        run("gossip members -detailed >members", when={"after": "replace", "within": 60}),
+    ]
+    (tmp_path / "plan.json").write_text(json.dumps({"nodes": 1, "seconds": 0.1, "steps": steps}))
+
+    subprocess.run([*SIMULATE_WITHOUT_PLOTS, "cluster", "plan.json"], cwd=tmp_path, check=True)
+
+    members = (tmp_path / "members").read_text()
+    assert ("zone=c" in members, "canary" in members) == (True, False)

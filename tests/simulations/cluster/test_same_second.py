@@ -39,3 +39,11 @@ def test_a_fire_that_is_not_for_the_node_does_not_count(second):
     )
 
     assert unmet({"datacenters": {"east": 2, "west": 1}}, *steps) == []
+
+
+@pytest.mark.parametrize("size", [{"nodes": 3}, {"datacenters": {"node": 3}}])
+def test_a_later_event_meets_the_expectation_of_a_node_that_joins_later(size):
+    join = {"at": 3, "do": "join", "nodes": "node-003"}
+    expect = EXPECT | {"at": 1, "nodes": "node-003", "within": 10}
+
+    assert unmet(size, FIRE | {"at": 1}, expect, join, FIRE | {"at": 8}) == []

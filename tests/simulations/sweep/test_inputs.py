@@ -68,6 +68,7 @@ def test_a_file_that_is_gone_or_has_another_time_repeats_the_run_once(without_ag
 @pytest.mark.parametrize("out", ["out", "."])
 def test_files_that_are_no_inputs_repeat_nothing(without_agents, out):
     others = [".git/index", "src/__pycache__/a.pyc", "reports/cluster/report.json"]
+    others += ["other/.gossip-sweep/runs.jsonl", "other/report.html"]
     others += ["out/notes.txt"] if out == "out" else []
     for name in others:
         write(name, '{"deeds": []}')

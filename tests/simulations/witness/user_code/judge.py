@@ -72,8 +72,9 @@ def _compare_warnings(witness, part, warnings, findings):
         was_stopped = witness.count(part, "stopped", [SURVIVOR]) > 0
         compare_one("died in the background", [part.name, "background"], was_stopped)
         return
-    # The first run of a watch has no event, and does not count.
-    has_begun = witness.count(part, "began") > 0 and (part.kind != "watch" or part.has_event)
+    has_begun = witness.count(part, "began") > 0
+    if part.kind == "watch":  # its first run has no event, and one that hangs gets no second
+        has_begun &= part.has_event and part.behaviour != "hangs"
     compare_one("never ran", [_label(part), "no node"], not has_begun)
     if part.kind == "check":
         return

@@ -110,6 +110,7 @@ class RunNote:
         @contextmanager
         def begin(pid: int) -> Iterator[None]:
             with noting(pid):
+                self._fact["pid"] = pid
                 self.begin()
                 yield
 

@@ -17,6 +17,7 @@ from simulations.plans.active import shortfall
 from simulations.plans.effects import takes_stopped_nodes
 from simulations.plans.steps import WAN
 from simulations.plans.waiting import awaited_steps
+from simulations.reports.text import shortened
 lazy from simulations.cluster.faults import RealFaults
 lazy from simulations.cluster.host import Host
 lazy from simulations.cluster.node_commands import NodeCommands
@@ -27,6 +28,9 @@ lazy from simulations.plans.plan import Step
 lazy from simulations.plans.steps import When
 
 __all__ = ["AgentWaits"]
+
+MAX_QUOTED = 200
+"""Characters of the output of a command that never succeeded."""
 
 
 class AgentWaits:
@@ -93,6 +97,12 @@ class AgentWaits:
             )
         running = {host.name for host in self._pool.running()}
         return begin_waiting_step(record, number, step, names, running=running, second=self.second)
+
+    async def outlast(self, number: int, step: Step) -> None:
+        """Wait until the fault of a step that has been carried out has ended."""
+        fault = Completion(self, self._record, number, step)
+        while not fault.is_over():  # noqa: ASYNC110 - as in `_follow`
+            await asyncio.sleep(LOOK_INTERVAL)
 
     async def close(self) -> None:
         """Stop following steps and trying commands."""
@@ -172,7 +182,9 @@ class AgentWaits:
                     await command.process.kill()
                     raise
                 if command.why:
-                    failures[host.name] = command.why
+                    last = "".join(command.output.strip().splitlines()[-1:])
+                    said = f": {shortened(last, MAX_QUOTED)}" if last else ""
+                    failures[host.name] = f"{command.why} on {host.name}{said}"
 
         tries = [self._spawn(repeat(host)) for host in hosts]
         for count, one in enumerate(asyncio.as_completed(tries), 1):
@@ -181,7 +193,7 @@ class AgentWaits:
                 for other in tries:
                     other.cancel()
                 return None
-        return f"{failures[hosts[0].name]} on {hosts[0].name}"
+        return failures[hosts[0].name]
 
 
 async def _wait_for(event: asyncio.Event) -> None:

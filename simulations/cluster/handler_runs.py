@@ -10,6 +10,7 @@ lazy from collections.abc import Iterable
 lazy from pathlib import Path
 
 from simulations.cluster.results.outcomes import HandlerRun, Outcome
+from simulations.local.keeper import status_of
 lazy from simulations.cluster.host import Host
 lazy from simulations.cluster.results.record import Record
 
@@ -69,7 +70,8 @@ class HandlerRuns:
         if not process.running:
             return False
         running = self._read(host.name).running.items()
-        return any(pid == process.pid and event in fact["events"] for (pid, _), fact in running)
+        own = [fact for (pid, _), fact in running if pid == process.pid and event in fact["events"]]
+        return any(not (host.has_pause and _has_exited(fact)) for fact in own)
 
     def add_to(self, record: Record, begun: float) -> None:
         """Fill `Record.handler_runs` and `Record.never_ran`, once no agent runs any more.
@@ -96,6 +98,11 @@ class HandlerRuns:
             self._notes[node] = _Notes(self._folder / node / FILE)
         self._notes[node].read()
         return self._notes[node]
+
+
+def _has_exited(fact: _Fact) -> bool:
+    """Whether a handler's program is a zombie. A paused agent records no end. Only Linux can tell."""
+    return "pid" in fact and status_of(fact["pid"])[0] == b"Z"
 
 
 def _run_of(fact: _Fact, node: str, notes: _Notes, record: Record, begun: float) -> HandlerRun:

@@ -4,7 +4,8 @@ An ``expect`` without a ``payload`` means the ``fire`` of that name with the sam
 and it is for the node. Otherwise any event of that name meets it. So if a plan fires ``deploy`` at seconds
 1 and 5, the first event does not meet an expectation of second 5, but it meets one of second 6. A later
 event meets both, because it may have superseded the one that is meant.
-Of several fires with that ``at``, it means those that have its own ``when``, if any do.
+
+Steps that wait begin together only if their ``when`` is equal too, so that must also match.
 """
 
 from itertools import chain, takewhile
@@ -13,6 +14,7 @@ lazy from collections.abc import Collection
 
 lazy from simulations.cluster.results.record import Record
 lazy from simulations.plans.plan import Plan
+lazy from simulations.plans.steps import When
 
 __all__ = ["SameSecond"]
 
@@ -23,16 +25,15 @@ class SameSecond:
     def __init__(self, plan: Plan, record: Record) -> None:
         self._plan = plan
         self._record = record
-        self._fires: dict[tuple[str, float], list[int]] = {}
+        self._fires: dict[tuple[str, float, When | None], list[int]] = {}
         for number, step in enumerate(plan.steps):
             if step.do == "fire":
-                self._fires.setdefault((step.name, step.at), []).append(number)
+                self._fires.setdefault((step.name, step.at, step.when), []).append(number)
 
     def fires_of(self, number: int) -> list[int]:
         """Return the indexes of the ``fire`` steps that the expectation with this index can mean."""
         step = self._plan.steps[number]
-        fires = [] if step.payload else self._fires.get((step.event, step.at), [])
-        return [one for one in fires if self._plan.steps[one].when == step.when] or fires
+        return [] if step.payload else self._fires.get((step.event, step.at, step.when), [])
 
     def has_arrived(self, fires: Collection[int], node: str) -> bool:
         """Whether an event of one of these steps has reached a node, or a later one of their name."""

@@ -58,7 +58,7 @@ class VirtualWaits:
         return self._faults.is_under_way(number) or self._is_asking(number)
 
     def decided(self) -> bool:
-        """Whether every step that has waited has begun or failed."""
+        """Whether every step that has waited has failed, or has begun and had its ``seconds``."""
         return not self._undecided
 
     def carried_out(self, number: int, step: Step) -> None:
@@ -104,9 +104,18 @@ class VirtualWaits:
     def _begin(self, wait: _Wait) -> None:
         self._undecided -= 1
         hosts = self._world.hosts
-        running = {name for name in wait.selected if hosts[name].active}
+        running = {name for name in self._record.lives if hosts[name].active}
         step = begin_waiting_step(
             self._record, wait.number, wait.step, wait.selected, running=running, second=self.second
         )
         if step is not None:
             self._faults.begin_step(wait.number, step)
+            if step.lasting:
+                self._undecided += 1
+                self._outlast(Completion(self, self._record, wait.number, step))
+
+    def _outlast(self, fault: Completion) -> None:
+        if fault.is_over():
+            self._undecided -= 1
+        else:
+            self._world.at(self._world.now + LOOK_INTERVAL, self._outlast, fault)

@@ -17,9 +17,10 @@ from typing import Final, Protocol
 lazy from collections.abc import Callable, Collection, Iterator, Sequence
 
 from simulations.cluster.results.datacenters import DatacentersRecord
+from simulations.cluster.results.reach import listed
 from simulations.local.agent import ALIVE, LEAVING
 from simulations.plans.effects import takes_stopped_nodes
-from simulations.plans.steps import is_counted, tag_in
+from simulations.plans.steps import WAN, is_counted, tag_in
 from simulations.plans.waiting import condition_text
 lazy from simulations.cluster.results.record import Deed, Record
 lazy from simulations.plans.plan import Step
@@ -68,6 +69,10 @@ class Completion:
             self._part = next(self._parts, None)
         return self._part is None
 
+    def is_over(self) -> bool:
+        """Whether the step is complete, or has failed."""
+        return self.is_reached() or self._number in self._record.failed_steps
+
     def _each_part(self) -> Iterator[Callable[[], bool]]:
         """Yield the conditions, each after the one before it has held."""
         record, number = self._record, self._number
@@ -94,11 +99,17 @@ class Completion:
         record = self._record
         servers = record.wan().lives if isinstance(record, DatacentersRecord) else ()
         for member in deed.whom:
+            if deed.what == "leave":
+                yield lambda: self._has_exited(member)  # noqa: B023 - see `_each_part`
             views = [(node, False) for node in record.pool_of(member)]
             views += [(node, True) for node in servers if member in servers]
             for node, wan in views:
                 if node != member:
                     yield lambda: self._has_noticed(node, member, deed.at, wan=wan)  # noqa: B023
+
+    def _has_exited(self, member: str) -> bool:
+        life = self._record.lives[member][-1]
+        return life.ended_by != self._number or life.exited is not None
 
     def _has_noticed(self, node: str, member: str, since: float, *, wan: bool) -> bool:
         if not self._record.ran_on(node, since):
@@ -140,11 +151,22 @@ def begin_waiting_step(
     ordinary = replace(step, at=round(second, 3), when=None)
     if not is_selected_early(step):
         return ordinary
+    if step.nodes == "all" and step.has_verdicts and step.pool != WAN:
+        _warn_of_later_nodes(record, number, ordinary, set(running).difference(selected))
     keeps_stopped = is_counted(step.nodes) or (tag_in(step.nodes) and takes_stopped_nodes(step))
     if names := [name for name in selected if keeps_stopped or name in running]:
         return replace(ordinary, nodes=",".join(names))
     record.step_failed(number, ordinary, f"the nodes of {step.nodes!r} stopped while it waited")
     return None
+
+
+def _warn_of_later_nodes(record: Record, number: int, step: Step, others: Collection[str]) -> None:
+    """Name the running nodes that a check of ``all`` omits, such as the one whose restart it waited for."""
+    if later := [name for name in others if record.lives[name][-1].began]:
+        record.warnings.append(
+            f"{step.display_name(number)} did not check {listed(later)}, because a step that waits "
+            "selects its nodes at its at. To check nodes that start after that time, write their names."
+        )
 
 
 def note_timeout(

@@ -38,6 +38,7 @@ def doubts_about(plan: Plan) -> Iterator[str]:
                 f"datacenters.{name} = {size} is read as a datacenter named {name!r}. "
                 f"If you mean the plan's {name}, move that line above [datacenters]"
             )
+    yield from _waits_during_chaos(plan)
     for number, step in enumerate(plan.steps):
         if step.do != "delay":
             continue
@@ -46,4 +47,18 @@ def doubts_about(plan: Plan) -> Iterator[str]:
                 yield (
                     f"{step_place(number, step.label)}.{key} is {seconds:g} s, longer than the "
                     f'plan\'s {plan.seconds:g} s. For milliseconds, write {key} = "{seconds:g}ms"'
+                )
+
+
+def _waits_during_chaos(plan: Plan) -> Iterator[str]:
+    if (chaos := plan.chaos) is None:
+        return
+    for number, step in enumerate(plan.steps):
+        if step.when and (step.nodes or step.nodes_from) and step.at < chaos.until:
+            last = min(step.when.deadline(step.at, plan.seconds) + step.when.delay, chaos.until)
+            if last - max(step.at, chaos.start) > (chaos.until - chaos.start) / 2:
+                yield (
+                    f"{step_place(number, step.label)} may begin at any time from {step.at:g} to "
+                    f"{last:g} s, so [chaos] neither kills nor pauses the nodes that it needs during "
+                    "that time. Give it a later at, or a shorter when.within"
                 )

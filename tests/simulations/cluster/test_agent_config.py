@@ -253,7 +253,7 @@ def test_a_handler_that_fails_without_a_fault_fails_the_plan(tmp_path):
     report = report_of(tmp_path, {"event_handlers": [FAILS]}, FIRE, UNTIL_IT_HAS_ENDED)
 
     (problem,) = report["problems"]
-    assert problem.startswith("a handler failed without any fault on node-000. ")
+    assert problem.startswith("a handler failed on node-000. ")
     assert problem.endswith("exit status 3: no room")
     (run,) = report["handler_runs"]
     assert (run["node"], run["event"], run["outcome"]) == ("node-000", "deploy", "failed")

@@ -1,17 +1,21 @@
 """Steps that wait: what is refused, `after` in both virtual engines, and all conditions on processes."""
 
 import json
+import os
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
 from simulations.cluster.faults import check
+from simulations.cluster.handler_runs import HandlerRuns
 from simulations.cluster.results.cases import judge
 from simulations.cluster.results.report import step_table
 from simulations.cluster.virtual import run_virtual
 from simulations.cluster.virtual_limits import check_virtual
 from simulations.cluster.waits import LOOK_INTERVAL
 from simulations.local.agent import FAILED
+from simulations.plans.doubts import doubts_about
 from simulations.plans.effects import check_effects, faults_of
 from simulations.plans.file import save_plan
 from simulations.plans.plan import Plan, PlanError
@@ -235,6 +239,49 @@ def test_the_final_heal_waits_for_a_late_step(play):
     assert (failures, len(record.events)) == ([], 1)
 
 
+def test_a_late_fault_gets_its_seconds(play):
+    pause = {"do": "pause", "nodes": B, "seconds": 3, "when": AFTER | {"within": 30}}
+
+    record, failures = play(KILL, pause, seconds=2)
+
+    assert (failures, record.deeds[-1].until - record.deeds[-1].at) == ([], pytest.approx(3))
+
+
+def test_a_node_can_join_again_after_its_leave(play):
+    join = {"do": "join", "nodes": C, "when": AFTER}
+
+    record, failures = play(KILL | {"do": "leave"}, join)
+
+    assert (failures, [len(lives) for lives in record.lives.values()]) == ([], [1, 1, 2])
+
+
+def test_an_expectation_is_not_about_a_fire_that_waits_for_it(play):
+    expect = {"do": "expect", "nodes": "all", "event": "next", "when": AFTER, "label": "seen"}
+
+    _, failures = play(
+        FIRE | {"at": 1, "label": "first"}, expect, FIRE | {"when": {"after": "seen"}}
+    )
+
+    assert failures == []
+
+
+def test_a_check_of_all_warns_of_the_node_whose_start_it_waited_for(play):
+    back = {"at": 3, "do": "restart", "nodes": C, "label": "back"}
+    expect = {"at": 2, "do": "expect", "nodes": "all", "alive": A, "when": {"after": "back"}}
+
+    record, _ = play(KILL, back, expect)
+
+    (warning,) = record.warnings
+    assert "-002, because a step that waits selects its nodes at its at" in warning
+
+
+@pytest.mark.parametrize(("at", "count"), [(0, 1), (25, 0)])
+def test_a_wait_that_shields_nodes_from_most_of_the_chaos_gets_a_warning(at, count):
+    plan = core_plan(KILL, FIRE | {"at": at, "when": AFTER}, chaos={"faults": ["kill"]})
+
+    assert len([doubt for doubt in doubts_about(plan) if "neither kills" in doubt]) == count
+
+
 def test_the_table_of_steps_has_the_real_time():
     never = FIRE | {"when": AFTER | {"within": 0.5}}
     plan = core_plan(KILL, FIRE | {"when": AFTER}, never)
@@ -299,3 +346,19 @@ def test_a_handler_or_a_command_that_never_comes_fails_the_plan(tmp_path):
         "the command false to succeed (exit status 1 on node-001)",
     ]
     assert report["deeds"] == []
+
+
+def test_a_handler_that_has_ended_under_a_paused_agent_is_not_running(tmp_path):
+    (tmp_path / "node-001").mkdir()
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as handler:
+        fact = {"key": "a", "run": [7, 1], "pid": handler.pid, "events": ["deploy"]}
+        (tmp_path / "node-001/runs.jsonl").write_text(json.dumps(fact) + "\n")
+        agent = SimpleNamespace(process=SimpleNamespace(running=True, pid=7))
+        host = SimpleNamespace(name="node-001", agent=agent, has_pause=True)
+        runs = HandlerRuns(tmp_path)
+        assert runs.is_handling(host, "deploy")
+
+        handler.stdin.close()
+        os.waitid(os.P_PID, handler.pid, os.WEXITED | os.WNOWAIT)
+
+        assert not runs.is_handling(host, "deploy")

@@ -4,6 +4,7 @@ See `agent.process.run_notes` for the files.
 """
 
 import json
+import sys
 from operator import attrgetter, itemgetter
 from typing import Any
 lazy from collections.abc import Iterable
@@ -71,7 +72,7 @@ class HandlerRuns:
             return False
         running = self._read(host.name).running.items()
         own = [fact for (pid, _), fact in running if pid == process.pid and event in fact["events"]]
-        return any(not (host.has_pause and _has_exited(fact)) for fact in own)
+        return not all(map(_has_exited, own))
 
     def add_to(self, record: Record, begun: float) -> None:
         """Fill `Record.handler_runs` and `Record.never_ran`, once no agent runs any more.
@@ -101,8 +102,8 @@ class HandlerRuns:
 
 
 def _has_exited(fact: _Fact) -> bool:
-    """Whether a handler's program is a zombie. A paused agent records no end. Only Linux can tell."""
-    return "pid" in fact and status_of(fact["pid"])[0] == b"Z"
+    """Whether a handler's program has ended, which a paused agent records late. Only Linux can tell."""
+    return sys.platform == "linux" and "pid" in fact and status_of(fact["pid"])[0] in b"XZ"
 
 
 def _run_of(fact: _Fact, node: str, notes: _Notes, record: Record, begun: float) -> HandlerRun:

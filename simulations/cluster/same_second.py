@@ -8,12 +8,12 @@ event meets both, because it may have superseded the one that is meant.
 Steps that wait begin together only if their ``when`` is equal too, so that must also match.
 """
 
+from dataclasses import replace
 from itertools import chain, takewhile
-from operator import attrgetter
 lazy from collections.abc import Collection
 
 lazy from simulations.cluster.results.record import Record
-lazy from simulations.plans.plan import Plan
+lazy from simulations.plans.plan import Plan, Step
 lazy from simulations.plans.steps import When
 
 __all__ = ["SameSecond"]
@@ -28,12 +28,12 @@ class SameSecond:
         self._fires: dict[tuple[str, float, When | None], list[int]] = {}
         for number, step in enumerate(plan.steps):
             if step.do == "fire":
-                self._fires.setdefault((step.name, step.at, step.when), []).append(number)
+                self._fires.setdefault(_key(step.name, step), []).append(number)
 
     def fires_of(self, number: int) -> list[int]:
         """Return the indexes of the ``fire`` steps that the expectation with this index can mean."""
         step = self._plan.steps[number]
-        return [] if step.payload else self._fires.get((step.event, step.at, step.when), [])
+        return [] if step.payload else self._fires.get(_key(step.event, step), [])
 
     def has_arrived(self, fires: Collection[int], node: str) -> bool:
         """Whether an event of one of these steps has reached a node, or a later one of their name."""
@@ -41,6 +41,11 @@ class SameSecond:
         own = [events for fire in fires if (events := by_step.get(fire))]
         if not own:
             return False
-        first = min((events[0] for events in own), key=attrgetter("at"))
+        first = min((events[0] for events in own), key=lambda event: event.at)
         later = takewhile(lambda event: event.at > first.at, reversed(self._record.events.values()))
         return any(node in one.arrived for one in chain(*own, later) if one.name == first.name)
+
+
+def _key(name: str, step: Step) -> tuple[str, float, When | None]:
+    """``within`` is left out, because it does not change when a step begins."""
+    return name, step.at, step.when and replace(step.when, within=None)

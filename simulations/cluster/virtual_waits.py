@@ -48,9 +48,12 @@ class VirtualWaits:
         """See `Engine`."""
         return self._world.now - self._begun
 
-    def status(self, node: str, member: str, *, wan: bool) -> int:  # noqa: ARG002 - there is one pool
+    def status(self, node: str, member: str, *, wan: bool) -> int | None:  # noqa: ARG002 - there is one pool
         """See `Engine`."""
-        listed = self._world.hosts[node].node.members.get(member)
+        host = self._world.hosts[node]
+        if not host.active:
+            return None
+        listed = host.node.members.get(member)
         return int(listed.status) if listed else 0
 
     def is_under_way(self, number: int) -> bool:

@@ -12,6 +12,7 @@ A step that did not work is never complete.
 """
 
 from dataclasses import replace
+from functools import partial
 from math import inf
 from typing import Final, Protocol
 lazy from collections.abc import Callable, Collection, Iterator, Sequence
@@ -43,7 +44,7 @@ class Engine(Protocol):
         """The time of the plan."""
 
     def status(self, node: str, member: str, *, wan: bool) -> int | None:
-        """Return how a running node lists a member: 0 if it does not, and None if that is unknown."""
+        """Return how a node lists a member: 0 if it does not, and None if the node has no view now."""
 
     def is_under_way(self, number: int) -> bool:
         """Whether the fault or the work of the step with this index goes on."""
@@ -108,8 +109,8 @@ class Completion:
                     yield lambda: self._has_noticed(node, member, deed.at, wan=wan)  # noqa: B023
 
     def _has_exited(self, member: str) -> bool:
-        life = self._record.lives[member][-1]
-        return life.ended_by != self._number or life.exited is not None
+        is_replaced = self._record.lives[member][-1].ended_by != self._number
+        return is_replaced or self._engine.status(member, member, wan=False) is None
 
     def _has_noticed(self, node: str, member: str, since: float, *, wan: bool) -> bool:
         if not self._record.ran_on(node, since):
@@ -122,10 +123,18 @@ class Completion:
         heals = (one for one in record.deeds if one.what == "heal")
         healed = min((one.at for one in heals if deed.precedes(one.at, one.step)), default=inf)
         if deed.action == "pause":
-            return min(
-                healed, max((record.end_of_pause(deed, one) for one in deed.whom), default=0)
-            )
+            paused = filter(partial(self._has_process, deed), deed.whom)
+            return min(healed, max((record.end_of_pause(deed, one) for one in paused), default=0))
         return min(healed, deed.until) if self._step.seconds else healed
+
+    def _has_process(self, pause: Deed, node: str) -> bool:
+        """Whether the paused node or program has not been killed."""
+        if pause.on_pool:
+            return self._record.lives[node][-1].ended is None
+        runs = self._record.runs
+        return any(
+            (run.node, run.program, run.ended) == (node, pause.program, None) for run in runs
+        )
 
 
 def is_selected_early(step: Step) -> bool:

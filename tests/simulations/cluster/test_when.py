@@ -247,6 +247,24 @@ def test_a_late_fault_gets_its_seconds(play):
     assert (failures, record.deeds[-1].until - record.deeds[-1].at) == ([], pytest.approx(3))
 
 
+def test_a_kill_ends_the_wait_for_a_long_pause(play):
+    pause = {"do": "pause", "nodes": B, "seconds": 500, "when": AFTER}
+
+    record, failures = play(KILL, pause, {"at": 20, "do": "kill", "nodes": B})
+
+    assert (failures, record.length < 100) == ([], True)
+
+
+def test_an_expectation_is_about_the_fire_that_waits_for_the_same_step(play):
+    cut = {"at": 1, "do": "partition", "nodes": B, "seconds": 20}
+    expect = {"do": "expect", "nodes": B, "event": "next", "within": 1, "when": AFTER}
+    first = {"at": 2, "do": "tags", "nodes": A, "tags": {"a": "b"}, "label": "first"}
+
+    record, _ = play(FIRE | {"at": 0}, cut, first, FIRE | {"when": AFTER | {"within": 9}}, expect)
+
+    assert [verdict.met for verdict in record.verdicts] == [False]
+
+
 def test_a_node_can_join_again_after_its_leave(play):
     join = {"do": "join", "nodes": C, "when": AFTER}
 
@@ -354,7 +372,7 @@ def test_a_handler_that_has_ended_under_a_paused_agent_is_not_running(tmp_path):
         fact = {"key": "a", "run": [7, 1], "pid": handler.pid, "events": ["deploy"]}
         (tmp_path / "node-001/runs.jsonl").write_text(json.dumps(fact) + "\n")
         agent = SimpleNamespace(process=SimpleNamespace(running=True, pid=7))
-        host = SimpleNamespace(name="node-001", agent=agent, has_pause=True)
+        host = SimpleNamespace(name="node-001", agent=agent)
         runs = HandlerRuns(tmp_path)
         assert runs.is_handling(host, "deploy")
 
@@ -362,3 +380,4 @@ def test_a_handler_that_has_ended_under_a_paused_agent_is_not_running(tmp_path):
         os.waitid(os.P_PID, handler.pid, os.WEXITED | os.WNOWAIT)
 
         assert not runs.is_handling(host, "deploy")
+    assert not runs.is_handling(host, "deploy")  # the agent has resumed, and reaped it

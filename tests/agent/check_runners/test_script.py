@@ -56,6 +56,7 @@ async def test_a_missing_program_is_critical() -> None:
     assert await run_script(["/nonexistent/x"], LONG, Counter()) == Result(
         Status.CRITICAL,
         "cannot run /nonexistent/x: No such file or directory",
+        has_started=False,
     )
 
 
@@ -98,7 +99,7 @@ async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Pa
 
 
 async def test_a_child_that_keeps_the_output_is_killed_and_is_no_timeout() -> None:
-    status, output, _ = await shell("sleep 1000 & echo $!", within=20)
+    status, output, *_ = await shell("sleep 1000 & echo $!", within=20)
     assert status is Status.PASSING
     await eventually(lambda: not is_alive(int(output)))
 

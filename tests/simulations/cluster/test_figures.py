@@ -238,8 +238,8 @@ def random_plan(seed):
 class Counting(_RecordedWorld):
     """Follows the hosts themselves, and never looks at the record."""
 
-    def begin(self):
-        super().begin()
+    def begin(self, plan):
+        super().begin(plan)
         self.fires, self.kills, self.arrivals, self.leaving = [], [], {}, set()
         self.stops, self.restarts = [], []
 

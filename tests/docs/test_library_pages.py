@@ -35,6 +35,8 @@ def test_the_fixture_page_has_every_action_and_option():
         "report",
         "check_partition",
         "conclude",
+        "catch_up",
+        "take_crashes",
     }
 
     assert (public | options) - for_the_plugin - set(

@@ -62,7 +62,7 @@ def test_every_time_may_be_a_duration():
         ({"settings": {"probe_intervall": 3}}, "did you mean 'probe_interval'?"),
         (plan_data(KILL | {"do": "partiton"}), "did you mean 'partition'?"),
         (plan_data(KILL | {"node": "all"}), "did you mean 'nodes'?"),
-        (plan_data(KILL | {"zzz": 1}), "this step takes at, do, label, nodes, machine, power, program"),
+        (plan_data(KILL | {"zzz": 1}), "this step takes at, do, label, when, nodes, machine, power, program"),
         (plan_data(KILL | {"nodes": "node1"}), "did you mean 'node-000'? A plan counts from 0"),
         (plan_data(KILL | {"nodes": "node2"}), "'node-001'? A plan counts from 0, so that is node 2"),
         (plan_data(KILL | {"nodes": "node5"}, nodes=5), "did you mean 'node-004'?"),

@@ -45,6 +45,12 @@ def temporary(tmp_path, monkeypatch):
     return folder
 
 
+@pytest.fixture
+def room_for_sockets(tmp_path_factory, monkeypatch):
+    """Real agents put a Unix socket below the temporary folder, so its path must be short."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path_factory.mktemp("t")))
+
+
 async def test_rows_have_numbers_in_a_running_loop_beside_a_users_modules(
     temporary, tmp_path, monkeypatch, capsys
 ):
@@ -204,7 +210,7 @@ def test_a_refused_run_is_a_config_error_even_without_check(temporary, options, 
     assert list(temporary.iterdir()) == []
 
 
-def test_a_run_without_a_verdict_raises_even_without_check():
+def test_a_run_without_a_verdict_raises_even_without_check(room_for_sockets):
     program = {"name": "app", "command": ["sleep", "60"], "ready": ["false"], "ready_within": 0.1}
     write_plan(Path(), nodes=1, settings={}, steps=[], programs=[program])
 
@@ -214,7 +220,7 @@ def test_a_run_without_a_verdict_raises_even_without_check():
     assert not isinstance(error.value, PlanFailedError | ConfigError)
 
 
-def test_a_failed_run_on_processes_keeps_its_logs():
+def test_a_failed_run_on_processes_keeps_its_logs(room_for_sockets):
     step = {"at": 0, "do": "run", "label": "try", "nodes": "all", "command": ["true"]}
     write_plan(Path(), nodes=1, seconds=0.2, settings={}, steps=[step])
 

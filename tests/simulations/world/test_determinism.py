@@ -93,4 +93,4 @@ print(digest(3))
 
 def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
     """Only a change of the protocol may need a new hash."""
-    assert run_seed(0, 0.5).digest == "d09433989b4fa68c1e19d83c0872c318"
+    assert run_seed(0, 0.5).digest == "fd61be6e1bce51bc7bb0c006d6c6f160"

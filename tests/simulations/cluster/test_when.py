@@ -3,12 +3,14 @@
 import json
 import os
 import subprocess
+from itertools import count
 from types import SimpleNamespace
 
 import pytest
 
 from simulations.cluster.faults import check
 from simulations.cluster.handler_runs import HandlerRuns
+from simulations.cluster.network.simulated import SimulatedNetwork
 from simulations.cluster.results.cases import judge
 from simulations.cluster.results.report import step_table
 from simulations.cluster.virtual import run_virtual
@@ -293,11 +295,11 @@ def test_a_check_of_all_warns_of_the_node_whose_start_it_waited_for(play):
     assert "-002, because a step that waits selects its nodes at its at" in warning
 
 
-@pytest.mark.parametrize(("at", "count"), [(0, 1), (25, 0)])
-def test_a_wait_that_shields_nodes_from_most_of_the_chaos_gets_a_warning(at, count):
+@pytest.mark.parametrize(("at", "warnings"), [(0, 1), (25, 0)])
+def test_a_wait_that_shields_nodes_from_most_of_the_chaos_gets_a_warning(at, warnings):
     plan = core_plan(KILL, FIRE | {"at": at, "when": AFTER}, chaos={"faults": ["kill"]})
 
-    assert len([doubt for doubt in doubts_about(plan) if "neither kills" in doubt]) == count
+    assert len([doubt for doubt in doubts_about(plan) if "neither kills" in doubt]) == warnings
 
 
 def test_the_table_of_steps_has_the_real_time():
@@ -381,3 +383,21 @@ def test_a_handler_that_has_ended_under_a_paused_agent_is_not_running(tmp_path):
 
         assert not runs.is_handling(host, "deploy")
     assert not runs.is_handling(host, "deploy")  # the agent has resumed, and reaped it
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(60)
+def test_a_late_fault_that_cannot_be_undone_fails_the_plan_instead_of_holding_it(monkeypatch):
+    apply, calls = SimulatedNetwork.apply, count(1)
+
+    async def fail_at_the_end(network):
+        await apply(network)
+        if next(calls) == 2:
+            raise OSError("the rules cannot be changed")
+
+    monkeypatch.setattr(SimulatedNetwork, "apply", fail_at_the_end)
+    cut = {"do": "partition", "nodes": B, "seconds": 2, "when": AFTER}
+
+    record = run_virtual(agents_plan(KILL, cut), 1)
+
+    assert any("the rules cannot be changed" in problem for problem in record.problems)
